@@ -11,6 +11,7 @@ use api::model::{
     VolumePlugin, VolumeReport,
 };
 use api::proto::{self, NodeDescription, TakenPort};
+use api::wire::Marked;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -174,10 +175,10 @@ impl NodeReport {
             holder: taken.holder.clone(),
         });
         description.taken_ports = taken.collect();
-        description.network_problems.clone_from(&network.problems);
-        description
-            .route_problems
-            .clone_from(&network.route_problems);
+        description.network_problems = network.problems.wire_text();
+        description.network_problems_marks = network.problems.wire_marks();
+        description.route_problems = network.route_problems.wire_text();
+        description.route_problems_marks = network.route_problems.wire_marks();
         let failing = network.failing_routes.iter();
         description.failing_routes = failing.map(crate::route_view::failing_route).collect();
         description.mtu = network.uplink_mtu;

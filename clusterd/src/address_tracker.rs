@@ -16,6 +16,8 @@
 //! 1:1 NAT, all this concerns the inner address.
 
 use crate::address::{Candidate, Origin, decide, listed};
+use api::message;
+use api::model::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -38,7 +40,7 @@ pub enum Verdict {
     /// It has this one instead, which is used after this time.
     Moved(Candidate, Duration),
     /// A user has to decide. The text says why and how.
-    Unclear(String),
+    Unclear(Message),
 }
 
 /// Returns the verdict. `flag` is the address of clusterd's option, `has` are the machine's addresses.
@@ -69,12 +71,13 @@ pub fn follow(
     }
     match decide(None, &has, default_interface) {
         Ok(one) if !origin.given => Verdict::Moved(one, LATE),
-        _ if has.is_empty() => Verdict::Unclear(format!(
-            "this machine's address {known} is gone, and it has no other; bring its interface up"
-        )),
-        _ => Verdict::Unclear(format!(
-            "this machine's address {known} is gone, and its replacement is unclear: choose one with `clusterctl node update self --addr ADDRESS`, or bring {known} back; it has {}",
-            listed(&has)
+        _ if has.is_empty() => Verdict::Unclear(
+            message!("this machine's address {known} is gone, and it has no other"; "bring its interface up"),
+        ),
+        _ => Verdict::Unclear(message!(
+            "this machine's address {known} is gone, and its replacement is unclear:";
+            "choose one with {command}, or bring {known} back" => node_own_address("ADDRESS");
+            "it has {}", listed(&has)
         )),
     }
 }

@@ -3,6 +3,7 @@
 use crate::checks::{self, Ports};
 use crate::cli::Cli;
 use anyhow::Result;
+use api::advice;
 use api::model::Subject;
 use manager::findings;
 
@@ -33,7 +34,7 @@ pub async fn run(cli: &Cli) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
         found.push(object.not_checked(
             "the kernel's modules, nft and the firewall were not checked, because that needs root",
-            "run `sudo clusterctl doctor`",
+            advice!("run {command}" => doctor().sudo()),
         ));
     }
     let diagnosis = findings::diagnosis(vec![object.name], 0, found);

@@ -1,7 +1,7 @@
 //! Reads the state of this machine, for the start of the daemon and for `clusterctl doctor`. `manager::findings` judges it.
 
 use agent::PathTester;
-use api::model::{DataPath, Severity, Subject};
+use api::model::{DataPath, Message, Severity, Subject};
 use api::proto::{MachineFacts, PortUse, UsedPort};
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -21,7 +21,7 @@ const FREE_INODES_MIN: u64 = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Description and cure.
-    pub text: String,
+    pub text: Message,
     /// The daemon can't run without it.
     pub fatal: bool,
 }
@@ -41,7 +41,7 @@ pub fn machine() -> Vec<Problem> {
         .iter()
         .filter(|found| found.severity == Severity::Fault);
     let problem = |found: &api::model::Finding| Problem {
-        text: format!("{}; {}", found.cause, found.cure),
+        text: found.message(),
         fatal: false,
     };
     faults.map(problem).collect()
@@ -78,10 +78,10 @@ pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFa
         facts.used_ports = used_ports(&ports);
         if let Ports::Member(tester) = &ports {
             // The agent makes the same call periodically. Only this one shows rules that can't be added.
-            facts.firewalls = linux::open_firewalls(&Ns::current()?)?;
+            facts.add_remarks(linux::open_firewalls(&Ns::current()?)?);
             facts.mtu = overlay::uplink_mtu(tester.end.local).unwrap_or_default();
         } else if nix::unistd::geteuid().is_root() {
-            facts.firewalls = linux::examine_firewalls(&Ns::current()?)?;
+            facts.add_remarks(linux::examine_firewalls(&Ns::current()?)?);
         }
         Ok(facts)
     };

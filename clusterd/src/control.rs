@@ -1,16 +1,20 @@
 //! Routing of calls from the local socket.
 
-use api::model::NodeId;
+use api::message;
+use api::model::{Message, NodeId};
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use rpc::auth::{Calls, Policy, guard};
+use rpc::messages::refusal;
 use rpc::proxy::{Failure, Switch, Target, Upstream};
 use std::sync::Arc;
-use tonic::Status;
 use tonic::service::Routes;
+use tonic::{Code, Status};
 
 /// Refusal of each call to a locked manager, except `unlock`.
-pub const LOCKED: &str = "this manager is locked: run `clusterctl unlock` on it";
+pub fn locked() -> Message {
+    message!("this manager is locked:"; "run {command} on it" => unlock())
+}
 
 /// Connection of the local socket to the managers. It outlives each membership.
 #[derive(Clone, Default)]
@@ -43,7 +47,7 @@ impl Control {
     /// Refuses calls until the next [`Control::set`], because this manager is locked.
     pub fn lock(&self) {
         self.policy.0.store(None);
-        let status = Status::failed_precondition(LOCKED);
+        let status = refusal(Code::FailedPrecondition, locked());
         self.upstream.set(Some(Arc::new(Refusing(status))));
     }
 
@@ -108,7 +112,7 @@ impl Upstream for Refusing {
         Box::pin(std::future::pending())
     }
 
-    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, String> {
-        Box::pin(std::future::ready(self.0.message().to_owned()))
+    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, Message> {
+        Box::pin(std::future::ready(rpc::messages::of_status(&self.0)))
     }
 }

@@ -90,7 +90,7 @@ async fn start_agent(
             let done: futures_util::future::BoxFuture<
                 'static,
                 anyhow::Result<tonic::transport::Channel>,
-            > = Box::pin(async move { channel.context(crate::control::LOCKED) });
+            > = Box::pin(async move { channel.with_context(crate::control::locked) });
             done
         })
     };

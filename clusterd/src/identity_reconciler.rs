@@ -320,7 +320,7 @@ fn clocks(new: &Certificate, now: Timestamp) -> Clocks {
             "the new certificate is not valid by this machine's clock: {text}"
         ));
     }
-    Clocks::Differ(text)
+    Clocks::Differ(text.to_string())
 }
 
 /// Result of a check.

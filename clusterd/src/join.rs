@@ -7,7 +7,8 @@ use crate::address::{self, Place};
 use crate::identity::{Identity, Who};
 use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
-use api::model::{DataPath, JoinToken, LEVEL, LEVEL_0_2, Role, ca_digest, data_path_port};
+use api::message;
+use api::model::{DataPath, JoinToken, LEVEL, LEVEL_0_2, Message, Role, ca_digest, data_path_port};
 use api::proto::ca_client::CaClient;
 use api::proto::{GetRootRequest, IssueRequest, Root};
 use ipnet::Ipv4Net;
@@ -78,10 +79,11 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
     let der = tls::first_certificate(&root)
         .with_context(|| format!("{manager} sent an invalid root certificate"))?;
     if ca_digest(&der) != token.ca_digest {
-        bail!(
-            "the token belongs to another cluster than the one at {manager}; check the address, or get a new token with \
-             `clusterctl join-token worker` (or `manager`) on a manager of the cluster you mean"
-        );
+        bail!(message!(
+            "the token belongs to another cluster than the one at {manager}";
+            "check the address,";
+            "or get a new token with {command} (or `manager`) on a manager of the cluster you mean" => join_worker_token()
+        ));
     }
     // Certificates aren't valid with a wrong clock, and the messages of TLS would be misleading.
     if let Some(text) = clocks(manager, fetched.at, rpc::now().0) {
@@ -89,7 +91,7 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
     }
     if joiner.availability.is_some() && fetched.level < LEVEL_0_2 {
         bail!(
-            "a manager of an earlier release would make this node active; upgrade clusterd on all managers, or join without --availability"
+            "a manager of an earlier version would make this node active; upgrade clusterd on all managers, or join without --availability"
         );
     }
     let request = KeyRequest::generate().context("can't make a key")?;
@@ -152,7 +154,7 @@ fn clocks(manager: &str, theirs: i64, ours: i64) -> Option<String> {
 }
 
 /// Returns the message about a difference between this machine's clock and another one, with the cure.
-pub fn clocks_differ(whose: &str, theirs: i64, ours: i64) -> String {
+pub fn clocks_differ(whose: &str, theirs: i64, ours: i64) -> Message {
     let show = |ms| {
         jiff::Timestamp::from_millisecond(ms).map_or_else(
             |_| format!("{ms} ms after 1970"),
@@ -162,10 +164,11 @@ pub fn clocks_differ(whose: &str, theirs: i64, ours: i64) -> String {
     let off = ours.saturating_sub(theirs);
     let minutes = off.unsigned_abs() / 60_000;
     let direction = if off < 0 { "behind" } else { "ahead of" };
-    format!(
-        "this machine's clock is {minutes} min {direction} {whose} ({} here, {} there), and certificates aren't valid with such a difference; correct the wrong clock (`timedatectl set-ntp true`)",
-        show(ours),
-        show(theirs)
+    message!(
+        "this machine's clock is {minutes} min {direction} {whose} ({} here, {} there), and certificates aren't valid with such a \
+         difference",
+        show(ours), show(theirs);
+        "correct the wrong clock ({command})" => set_clock()
     )
 }
 
@@ -185,9 +188,10 @@ async fn within<T>(
             root_cause(&status)
         ),
         // A worker doesn't serve these calls.
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => bail!(
-            "{manager} is a worker: join at a manager's address, which `clusterctl node ls` shows on any node of the cluster"
-        ),
+        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => bail!(message!(
+            "{manager} is a worker:";
+            "join at a manager's address, which {command} shows on any node of the cluster" => node_ls()
+        )),
         Ok(Err(status)) => bail!("{}", told(manager, &status)),
         Err(_) => bail!(
             "the manager at {manager} did not answer within {} s",

@@ -64,7 +64,7 @@ impl KeyStore {
             *now = match KeyFile::open(&self.path)? {
                 KeyFileState::Missing => None,
                 KeyFileState::Unlocked(keys) => Some(Arc::new(keys)),
-                KeyFileState::Locked(_) => bail!(crate::control::LOCKED),
+                KeyFileState::Locked(_) => bail!(crate::control::locked()),
             };
         }
         Ok(now.clone())

@@ -6,7 +6,8 @@ use crate::local_node::LocalNode;
 use crate::swappable_service::SwappableService;
 use agent::Agent;
 use anyhow::{Result, anyhow};
-use api::model::{NodeId, Role};
+use api::message;
+use api::model::{Command, NodeId, Role};
 use arc_swap::ArcSwapOption;
 use manager::Manager;
 use rpc::auth::{Calls, Policy, guard};
@@ -40,7 +41,7 @@ impl Policy for WorkerPolicy {
     }
 
     fn managers(&self) -> String {
-        "`clusterctl node ls` shows which".into()
+        format!("{} shows which", Command::node_ls())
     }
 
     fn is_gone(&self, node: NodeId) -> bool {
@@ -213,9 +214,10 @@ impl ManagerRole {
         let mut voters = managers.iter().filter(|m| m.voter);
         // A manager that has received no member list yet may already count for the others.
         if !managers.is_empty() && voters.all(|m| m.peer.node_id == node) {
-            anyhow::bail!(
-                "this is the cluster's only manager: its state is lost when it leaves; do so with `clusterctl leave --force`"
-            );
+            anyhow::bail!(message!(
+                "this is the cluster's only manager: its state is lost when it leaves";
+                "do so with {command}" => leave_force()
+            ));
         }
         manager
             .leave(bound)

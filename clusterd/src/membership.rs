@@ -12,6 +12,7 @@ use crate::manager_role::ManagerRole;
 use crate::node_service::NodeService;
 use agent::{Agent, LeaveReport, ManagerContact};
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::{Autolock, ClusterCa, ClusterSpec, JoinToken, Role, UnlockKey};
 use api::proto::agent_server::AgentServer;
 use api::proto::data_server::DataServer;
@@ -350,9 +351,10 @@ impl Membership {
             && self.agent.manager_contact(HEARING_BOUND).await == ManagerContact::Unreachable
         {
             let known = self.agent.managers().join(", ");
-            bail!(
-                "no manager can be told that this machine leaves (known: {known}): bring one back, or leave with `clusterctl leave --force` and remove the node there once a manager is back"
-            );
+            bail!(message!(
+                "no manager can be told that this machine leaves (known: {known}):";
+                "bring one back, or leave with {command} and remove the node there once a manager is back" => leave_force()
+            ));
         }
         let others = self.role.other_voters();
         self.role

@@ -23,8 +23,10 @@ use crate::paths::Paths;
 use agent::LeaveReport;
 use anyhow::{Result, bail};
 use api::convert;
-use api::model::{JoinToken, NodeId, Role};
+use api::message;
+use api::model::{JoinToken, Message, NodeId, Role};
 use api::proto::{DaemonInfo, InitReply, InitRequest, JoinDone, JoinProgress, JoinRequest};
+use api::wire::Marked;
 use rpc::auth::Calls;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -51,7 +53,7 @@ pub struct Node {
     /// Agent of a locked manager.
     waiting: Mutex<Option<DisconnectedAgent>>,
     /// Reason that this machine has no address at which other nodes reach it.
-    address_problem: watch::Sender<Option<String>>,
+    address_problem: watch::Sender<Option<Message>>,
     /// Read from its file when it is first needed.
     extras: std::sync::Mutex<Option<crate::address_tracker::Extras>>,
     /// Addresses that managers tell this machine to use.
@@ -180,6 +182,12 @@ impl Node {
             .as_ref()
             .map(|shown| shown.shared_identity.load().who.clone());
         let who = who.as_ref();
+        let lacks = Vec::from_iter(self.problems.borrow().iter().map(|lack| lack.text.clone()));
+        let warnings = Vec::from_iter(
+            lacks
+                .into_iter()
+                .chain(self.address_problem.borrow().clone()),
+        );
         DaemonInfo {
             version: env!("CARGO_PKG_VERSION").into(),
             hostname: self.local.hostname.clone(),
@@ -188,13 +196,8 @@ impl Node {
             role: who.map(|w| w.role.as_str().to_owned()).unwrap_or_default(),
             advertise_addr: who.map(|w| w.addr.to_string()).unwrap_or_default(),
             state_dir: self.local.paths.state.display().to_string(),
-            warnings: self
-                .problems
-                .borrow()
-                .iter()
-                .map(|lack| lack.text.clone())
-                .chain(self.address_problem.borrow().clone())
-                .collect(),
+            warnings: warnings.wire_text(),
+            warnings_marks: warnings.wire_marks(),
             manager: shown
                 .as_ref()
                 .and_then(|shown| shown.manager.borrow().clone())
@@ -205,12 +208,10 @@ impl Node {
 
     fn refuse_member(member: Option<&Membership>) -> Result<()> {
         match member.map(|member| member.shared_identity().load().who.clone()) {
-            Some(who) => bail!(
-                "this machine already belongs to cluster {} as a {} (node {}); take it out first with `clusterctl leave`",
-                who.cluster,
-                who.role.as_str(),
-                who.node
-            ),
+            Some(who) => bail!(message!(
+                "this machine already belongs to cluster {} as a {} (node {})", who.cluster, who.role.as_str(), who.node;
+                "take it out first with {command}" => leave()
+            )),
             None => Ok(()),
         }
     }
@@ -464,8 +465,8 @@ impl Node {
         }
         self.refuse_locked()?;
         let Some(member) = slot.as_mut() else {
-            match self.address_problem.borrow().as_deref() {
-                Some(why) => bail!("this node has not started yet: {why}"),
+            match self.address_problem.borrow().clone() {
+                Some(why) => bail!(why.after("this node has not started yet: ")),
                 None => bail!("this machine belongs to no cluster"),
             }
         };

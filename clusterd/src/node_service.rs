@@ -79,8 +79,7 @@ impl machine_server::Machine for NodeService {
         request: Request<SetAddressRequest>,
     ) -> Result<Response<SetAddressReply>, Status> {
         let wished = Ipv4Addr::from(request.into_inner().addr);
-        let to = address::choose(Some(wished))
-            .map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
+        let to = address::choose(Some(wished)).map_err(|error| crate::daemon::refused(&error))?;
         // The change starts after the answer, because this connection ends with the membership.
         self.moves
             .try_send(to.addr)

@@ -3,6 +3,7 @@
 use crate::cli::Cli;
 use crate::run::shim;
 use anyhow::{Result, bail};
+use api::message;
 use std::os::unix::net::UnixStream;
 
 /// Stops all containers.
@@ -12,7 +13,7 @@ use std::os::unix::net::UnixStream;
 pub async fn run(cli: &Cli) -> Result<()> {
     if UnixStream::connect(cli.socket()).is_ok() {
         bail!(
-            "clusterd runs and would start the containers again: stop it first, with `systemctl stop clusterd`"
+            message!("clusterd runs and would start the containers again:"; "stop it first, with {command}" => daemon_stop())
         );
     }
     let containers = cli.run_dir.join("containers");

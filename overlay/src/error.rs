@@ -5,6 +5,7 @@ use crate::{
     task::Protocol,
 };
 use ipnet::Ipv4Net;
+use message::Command;
 use std::{io, net::Ipv4Addr, path::PathBuf};
 
 /// Any error of this crate. Messages name the object, the cause and, where there is one, the cure.
@@ -45,7 +46,10 @@ pub enum Error {
     },
     /// All gateway pools overlap the host's routes.
     #[error(
-        "all gateway pools ({pools}) overlap routes of this host ({routes}); choose a free subnet with --gateway-pool of `clusterctl init` or `clusterctl join`"
+        "all gateway pools ({pools}) overlap routes of this host ({routes}); choose a free subnet with --gateway-pool of {command} \
+         or {other}",
+        command = Command::init(),
+        other = Command::any_join()
     )]
     NoGatewayPool {
         /// Candidate subnets, listed.

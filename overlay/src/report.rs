@@ -2,6 +2,7 @@
 
 use crate::Protocol;
 use ipnet::Ipv4Net;
+use message::Message;
 
 /// Findings on this node that concern the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -9,9 +10,9 @@ pub struct Report {
     /// Published ports of the cluster that this node doesn't accept, because a program of the node uses them.
     pub taken_ports: Vec<TakenPort>,
     /// Warnings about settings of the node that keep packets from containers, each with its cure.
-    pub problems: Vec<String>,
+    pub problems: Vec<Message>,
     /// Reasons why the node doesn't serve some routes, each with its cure.
-    pub route_problems: Vec<String>,
+    pub route_problems: Vec<Message>,
     /// URLs of the routes whose requests keep failing at this node.
     pub failing_routes: Vec<(String, proxy::Symptom)>,
     /// Container that has lately lost DNS questions to the node's limit.

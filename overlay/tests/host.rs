@@ -313,7 +313,7 @@ fn other_firewalls_accept_containers_or_are_named() {
     assert!(!works());
     node.resync();
     let problem = eventually("a warning", || {
-        let problem = report.borrow().problems.concat();
+        let problem = message::Message::list(report.borrow().problems.clone());
         (!problem.is_empty()).then_some(problem)
     });
     assert!(

@@ -217,7 +217,7 @@ fn ipv6_works_on_links_of_1280_bytes() {
     setup.stream();
     setup.echo_datagrams(&[1230, 1280, 1500], 10);
     let report = setup.lab.nodes[0].overlay().watch_report();
-    let warning = report.borrow().problems.join("\n");
+    let warning = message::Message::list(report.borrow().problems.clone());
     assert!(
         warning.contains("demo has IPv6") && warning.contains("from 1280 to 1330"),
         "{warning}"

@@ -1,5 +1,6 @@
 //! Errors of this crate.
 
+use api::model::Command;
 /// Result with this crate's [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -11,7 +12,8 @@ pub enum Error {
     Store(#[from] images::Error),
     /// Neither a node nor the registry has supplied the image.
     #[error(
-        "image {name} is not on this node or any other (build it, or load it with `clusterctl image load -i FILE`), and could not be pulled: {reason}"
+        "image {name} is not on this node or any other (build it, or load it with {command}), and could not be pulled: {reason}",
+        command = Command::image_load()
     )]
     Pull {
         /// Name of the image.
@@ -21,12 +23,14 @@ pub enum Error {
     },
     /// A pull for a task has failed shortly before, with this error.
     #[error(
-        "{0}; this node pauses for up to 3 minutes between attempts, and `clusterctl pull` on it tries at once"
+        "{0}; this node pauses for up to 3 minutes between attempts, and {command} on it tries at once",
+        command = Command::any_pull()
     )]
     Paused(String),
     /// No node has the image, and the service forbids a pull.
     #[error(
-        "pull_policy: image {0} is not on this node or any other, and `never` forbids pulling it; build it, or load it with `clusterctl image load -i FILE`"
+        "pull_policy: image {0} is not on this node or any other, and `never` forbids pulling it; build it, or load it with {command}",
+        command = Command::image_load()
     )]
     Never(String),
     /// No node has the deployed build, and it isn't from a registry.

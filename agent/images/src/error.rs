@@ -1,5 +1,7 @@
 //! Errors of this crate.
 
+use message::Command;
+use message::Message;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,8 +16,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum Error {
     /// This node has no image of that name or id.
     #[error(
-        "no image `{name}` on this node (looked for {looked_for}); load it with `clusterctl image load -i FILE` \
-         or pull it with `clusterctl image pull {name}`"
+        "no image `{name}` on this node (looked for {looked_for}); load it with {command} or pull it with {other}",
+        command = Command::image_load(),
+        other = Command::image_pull(.name)
     )]
     NotFound {
         /// Name from the user.
@@ -43,9 +46,9 @@ pub enum Error {
     },
     /// A task or container uses the image to remove.
     #[error(
-        "image `{name}` ({id}) is in use by a task or container, or a service needs it for its next task or a rollback; \
-         remove that first, or remove only the name with \
-         `clusterctl image rm --force`"
+        "image `{name}` ({id}) is in use by a task or container, or a service needs it for its next task or a rollback; remove that \
+         first, or remove only the name with {command}",
+        command = Command::any_image_rm(true)
     )]
     InUse {
         /// Name from the user.
@@ -80,7 +83,8 @@ pub enum Error {
     },
     /// The disk is full.
     #[error(
-        "no space left for {path} ({free_bytes} bytes free); free some, or remove images with `clusterctl image rm`"
+        "no space left for {path} ({free_bytes} bytes free); free some, or remove images with {command}",
+        command = Command::any_image_rm(false)
     )]
     DiskFull {
         /// File that was being written.
@@ -134,8 +138,8 @@ pub enum Error {
     },
     /// The registry requires other credentials.
     #[error(
-        "registry {registry} refused image `{name}`: {reason}; check the name, or enter \
-         other credentials with `clusterctl login {registry}`"
+        "registry {registry} refused image `{name}`: {reason}; check the name, or enter other credentials with {command}",
+        command = Command::login(.registry)
     )]
     Unauthorized {
         /// Name of the image, from the user.
@@ -147,8 +151,8 @@ pub enum Error {
     },
     /// The registry doesn't have the image.
     #[error(
-        "registry {registry} has no image `{name}` (asked for {asked}); check its name and tag, or load it with \
-         `clusterctl image load -i FILE`"
+        "registry {registry} has no image `{name}` (asked for {asked}); check its name and tag, or load it with {command}",
+        command = Command::image_load()
     )]
     NotInRegistry {
         /// Name of the image, from the user.
@@ -168,7 +172,7 @@ pub enum Error {
         /// Reason given by the registry.
         reason: String,
         /// Advice for the user.
-        cure: &'static str,
+        cure: Message,
     },
     /// A login or a search failed.
     #[error("cannot {action} registry {registry}: {reason}")]

@@ -14,9 +14,11 @@ mod packet;
 mod sockets;
 mod tracker;
 
+use api::wire::Marked;
 pub use on_demand::PathTester;
 
 use crate::members::Members;
+use api::model::Message;
 use api::proto::NodeDescription;
 use packet::{Probe, Size};
 use sockets::{OpenError, Receiver};
@@ -44,7 +46,7 @@ pub(crate) struct Findings {
     /// Nodes of which only small probes arrive.
     large_lost: Vec<Ipv4Addr>,
     /// Warning about this node, with its cure.
-    problem: Option<String>,
+    problem: Option<Message>,
 }
 
 impl Findings {
@@ -53,7 +55,11 @@ impl Findings {
         let numbers = |addrs: &[Ipv4Addr]| addrs.iter().copied().map(u32::from).collect();
         description.packets_lost_from = numbers(&self.lost);
         description.large_packets_lost_from = numbers(&self.large_lost);
-        description.network_problems.extend(self.problem.clone());
+        let problems = Vec::from_iter(self.problem.clone());
+        description.network_problems.extend(problems.wire_text());
+        description
+            .network_problems_marks
+            .extend(problems.wire_marks());
     }
 }
 
@@ -154,7 +160,10 @@ impl Prober {
         match &self.failure {
             None => self.tracker.findings(),
             Some(error) => Findings {
-                problem: matches!(error, OpenError::PortTaken(_)).then(|| error.to_string()),
+                problem: match error {
+                    OpenError::PortTaken(port) => Some(sockets::port_taken(port.to_owned())),
+                    _ => None,
+                },
                 ..Findings::default()
             },
         }

@@ -2,7 +2,8 @@
 
 use super::DataPathEnd;
 use super::packet::{CONTENT_BYTES, ETHER_TYPE, Probe};
-use api::model::PROBE_VNI;
+use api::message;
+use api::model::{Message, PROBE_VNI};
 use overlay::linux::{Ns, Rtnl};
 use rtnetlink::LinkVxlan;
 use socket2::{Domain, Socket, Type};
@@ -12,12 +13,17 @@ use std::os::fd::{AsFd, AsRawFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+pub fn port_taken(port: u16) -> Message {
+    message!(
+        "another program uses {port}/udp, so networks and published ports don't reach other nodes";
+        "find it with `ss -lunp` and stop it"
+    )
+}
+
 /// Reason that this node can't receive probes.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error(
-        "another program uses {0}/udp, so networks and published ports don't reach other nodes; find it with `ss -lunp` and stop it"
-    )]
+    #[error("{}", port_taken(*.0))]
     PortTaken(u16),
     /// The kernel removes the link of an earlier daemon with a delay.
     #[error("another link has the VNI of the probes")]

@@ -5,10 +5,11 @@ use crate::node_context::NodeContext;
 use api::model::Repository;
 use api::proto::{RepositoryAccess, RepositoryReport};
 use repository::{Access, ErrorKind, Operation, Progress, Request, Secret, THIS_PROGRAM};
+use rpc::messages::refusal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Longest wait for a lock in a call that shows no progress.
 const SILENT_WAIT: Duration = Duration::from_secs(30);
@@ -97,11 +98,6 @@ impl Link {
         result.map_err(|error| self.status(&error))
     }
 
-    /// Returns a text of the repository's process with the repository's name in its commands.
-    pub fn named(&self, text: &str) -> String {
-        text.replace(" NAME`", &format!(" {}`", self.name))
-    }
-
     /// Returns true if the storage has refused an operation of this link, as a full one does.
     pub fn has_storage_failed(&self) -> bool {
         self.has_storage_failed.load(Ordering::Relaxed)
@@ -110,16 +106,18 @@ impl Link {
     /// Returns `Aborted` if another attempt may succeed soon.
     fn status(&self, error: &repository::Error) -> Status {
         let text = match self.name.as_str() {
-            "" => error.to_string(),
-            name => format!("repository {name}: {}", self.named(&error.message)),
+            "" => error.explained("NAME"),
+            name => error
+                .explained(name)
+                .after(format_args!("repository {name}: ")),
         };
         self.has_storage_failed
             .fetch_or(error.kind == ErrorKind::Storage, Ordering::Relaxed);
         match error.kind {
             ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {
-                Status::aborted(text)
+                refusal(Code::Aborted, text)
             }
-            _ => Status::failed_precondition(text),
+            _ => refusal(Code::FailedPrecondition, text),
         }
     }
 }

@@ -5,10 +5,14 @@ use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use super::{dump, invalid};
 use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, InstantError, Options, Source};
+use api::advice;
 use api::convert;
-use api::model::{BackupOptions, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot};
+use api::model::{
+    BackupOptions, Command, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot,
+};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
-use repository::{Backup, FREE_SPACE, Folder, Forget, Keep, List, Snapshot};
+use repository::{Backup, Folder, Forget, Keep, List, Remedy, Snapshot};
+use rpc::messages::refusal;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tonic::Status;
@@ -75,22 +79,25 @@ pub(super) async fn run(
 /// Adapts the cure for a full repository to a series. Only scheduled backups follow `keep`, and the last one stays.
 fn with_cure(status: Status, link: &Link, earlier: &[Snapshot]) -> Status {
     let oldest = earlier.iter().min_by_key(|it| (it.place(), it.time));
-    let general = link.named(FREE_SPACE);
+    let problem = rpc::messages::of_status(&status);
+    if problem.advice() != Remedy::FreeSpace.cure(&link.name) {
+        return status;
+    }
     let cure = match oldest
         .filter(|_| earlier.len() > 1)
         .map(snapshots::describe)
     {
-        Some(oldest) if oldest.is_before_release => format!(
-            "free space there, or delete the oldest backup before a release with `clusterctl repository prune --snapshot {} {}`",
-            short_snapshot(&oldest.id),
-            link.name
+        Some(oldest) if oldest.is_before_release => advice!(
+            "free space there,";
+            "or delete the oldest backup before a release with {command}" => repository_prune_snapshot(short_snapshot(&oldest.id), &link.name)
         ),
-        Some(oldest) if oldest.is_scheduled => {
-            general.replacen(", ", ", lower keep in x-backup, ", 1)
-        }
+        Some(oldest) if oldest.is_scheduled => advice!(
+            "free space there, lower keep in x-backup,";
+            "or delete a snapshot with {command}" => repository_prune_snapshot("ID", &link.name)
+        ),
         _ => return status,
     };
-    Status::new(status.code(), status.message().replace(&general, &cure))
+    refusal(status.code(), problem.with_advice(cure))
 }
 
 /// Saves a new dump, and enters its time and remarks in `saved`.
@@ -110,22 +117,26 @@ async fn save_dump(
         let files = node.volumes.mountpoint(&part.name);
         rpc::blocking(|| node.volumes.mark_files(&part.name, &files));
     }
-    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+    (saved.warnings).extend(
+        uploaded
+            .warnings
+            .iter()
+            .map(|it| it.explained(&link.name).to_string()),
+    );
     Ok(uploaded.snapshot)
 }
 
 /// Returns the warning about a snapshot that stays because the later ones have much less data.
 fn shrunk(path: &str, id: &str, repository: &str) -> String {
     let (name, id) = (snapshots::name_of(path).unwrap_or(path), short_snapshot(id));
-    let command = if path == snapshots::dump_path(name) {
-        "dump"
-    } else {
-        "restore"
+    let get = match path == snapshots::dump_path(name) {
+        true => Command::volume_dump(None, id, name),
+        false => Command::volume_restore_snapshot(None, id, name),
     };
     format!(
-        "{} lost more than half of its data after snapshot {id}, which therefore stays; get it with `clusterctl volume \
-         {command} --snapshot {id} {name}`, or remove it with `clusterctl repository prune --snapshot {id} {repository}`",
-        data_title(name)
+        "{} lost more than half of its data after snapshot {id}, which therefore stays; get it with {get}, or remove it with {}",
+        data_title(name),
+        Command::repository_prune_snapshot(id, repository)
     )
 }
 
@@ -243,7 +254,12 @@ async fn save(
     };
     (saved.copy_ms, saved.save_ms) = (millis(instant.copy), millis(start.elapsed()));
     saved.warnings.extend(instant.after_error.clone());
-    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+    (saved.warnings).extend(
+        uploaded
+            .warnings
+            .iter()
+            .map(|it| it.explained(&link.name).to_string()),
+    );
     let mut snapshot = uploaded.snapshot;
     if let Some(in_place) = &instant.in_place {
         (snapshot.metadata).insert(PAUSE_MS.to_owned(), millis(in_place.pause()).to_string());

@@ -8,6 +8,7 @@ use super::link::{Link, Reporter};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::{self, blocking};
+use api::message;
 use api::model::{
     ContainerSpec, Repository, Timestamp, is_project_digest, series_restored_at, short_snapshot,
 };
@@ -154,7 +155,12 @@ pub(super) async fn save(
     let start = Instant::now();
     let uploaded = link.run(backup, reporter).await?;
     let snapshot = uploaded.snapshot;
-    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+    (saved.warnings).extend(
+        uploaded
+            .warnings
+            .iter()
+            .map(|it| it.explained(&link.name).to_string()),
+    );
     saved.save_ms = snapshots::millis(start.elapsed());
     blocking(move || dir.close().map_err(unwritable)).await?;
     // An incomplete snapshot must not displace a complete one.
@@ -400,9 +406,10 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
     };
     let newest: String = of_state().rev().take(20).map(line).collect();
     Err(match newest.is_empty() {
-        true => "the repository has no backup of a cluster's state; to get volumes back, run `clusterctl init`, \
-                 `clusterctl repository create` and `clusterctl volume restore`"
-            .into(),
+        true => message!(
+            "the repository has no backup of a cluster's state";
+            "to get volumes back, run {command}, {command} and {command}" => init(), any_repository_create(), any_volume_restore()
+        ).to_string(),
         false => format!("choose one backup of the state with --cluster or --snapshot; the newest are:{newest}"),
     })
 }

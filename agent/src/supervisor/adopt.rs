@@ -127,6 +127,6 @@ pub(super) fn adopt_volumes(node: &NodeContext, assigned: &AssignedTask) {
             .adopt(&dir, &spec.mounts, &image.config.volumes)?)
     };
     if let Err(error) = adopt() {
-        tracing::warn!(task = %assigned.task.name(), %error, "the task's volumes without a name will be removed with it");
+        tracing::warn!(task = %assigned.task.name(), %error, "the task's anonymous volumes will be removed with it");
     }
 }

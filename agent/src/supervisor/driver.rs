@@ -146,7 +146,8 @@ impl Driver {
                         status.state.is_ended() && node.task_dir(id).unchanged_marker().exists();
                     if status.state == TaskState::Running && status.message.is_empty() {
                         status.message = docker_folder_notice(&assigned.template.container.mounts)
-                            .unwrap_or_default();
+                            .unwrap_or_default()
+                            .into();
                     }
                     assigned
                         .link_addr

@@ -265,7 +265,7 @@ impl Supervisor {
             let reason = if end.message.is_empty() {
                 end.state.as_str().to_owned()
             } else {
-                end.message
+                end.message.to_string()
             };
             let note = format!(
                 "started again by its node, {count} times so far, while no manager could be reached; last end: {reason}"

@@ -216,7 +216,7 @@ async fn wait_for_payloads(node: &NodeContext, assigned: &AssignedTask) -> Paylo
     let status = TaskStatus {
         state: TaskState::Preparing,
         at: rpc::now(),
-        message,
+        message: message.into(),
         ..TaskStatus::default()
     };
     node.statuses.report(assigned.task.id, status);

@@ -8,7 +8,7 @@ use crate::launch::ContainerNetwork;
 use crate::node_context::NodeContext;
 use crate::overlay_view;
 use crate::task_dir::TaskDir;
-use api::model::{NetworkMode, TaskState, TaskStatus, TaskTemplate};
+use api::model::{Command, NetworkMode, TaskState, TaskStatus, TaskTemplate};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ pub(super) async fn find_owner(
             let error = ContainerError::Setting {
                 setting,
                 cause: format!("no task of {service}, whose {shared} it uses, runs on this node"),
-                cure: format!("see `clusterctl service ps {service}` for the reason"),
+                cure: format!("see {} for the reason", Command::service_ps(service)),
             };
             return Err(error.into());
         }
@@ -59,7 +59,7 @@ pub(super) async fn find_owner(
             let status = TaskStatus {
                 state: TaskState::Preparing,
                 at: rpc::now(),
-                message,
+                message: message.into(),
                 ..TaskStatus::default()
             };
             node.statuses.report(assigned.task.id, status);

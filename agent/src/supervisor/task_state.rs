@@ -17,11 +17,12 @@
 mod end;
 mod route_wait;
 
+use api::message;
 use api::model::Reason;
 pub use end::{End, Exit};
 
 use super::health::{Health, HealthProbe, Verdict};
-use api::model::{TaskState, TaskStatus, Timestamp};
+use api::model::{Message, TaskState, TaskStatus, Timestamp};
 use api::proto::ClosedPort;
 use route_wait::RouteWait;
 
@@ -160,7 +161,7 @@ pub struct TaskMachine {
     /// Time at which the task became ready.
     ready_at: Option<Timestamp>,
     /// Reason for stopping a container that is unhealthy, or doesn't serve its routes.
-    unhealthy: Option<String>,
+    unhealthy: Option<Message>,
     /// Time of the last message about a failed health check.
     complained_at: Option<Timestamp>,
 }
@@ -367,7 +368,7 @@ impl TaskMachine {
         };
         match wait.on_failure(closed, now) {
             Ok((pause_ms, message)) => {
-                let status = message.map(|text| self.container_status(TaskState::Starting, &text));
+                let status = message.map(|text| self.container_status(TaskState::Starting, text));
                 out.extend(status.map(Action::Report));
                 out.push(Action::TryRoutes(pause_ms));
             }
@@ -409,7 +410,7 @@ impl TaskMachine {
                 }
             }
             Verdict::Unhealthy => {
-                let message = format!("unhealthy: {why}");
+                let message = message!("unhealthy: {why}");
                 if self.ready_at.is_some() {
                     // No new connections from now on.
                     out.push(Action::Report(TaskStatus {
@@ -425,10 +426,10 @@ impl TaskMachine {
 
     /// Returns the status of a task whose container runs. Uses the container's start time, so that a restarted clusterd
     /// reports the same status as before.
-    fn container_status(&self, state: TaskState, message: &str) -> TaskStatus {
+    fn container_status(&self, state: TaskState, message: impl Into<Message>) -> TaskStatus {
         let (pid, since) = self.container.unzip();
         TaskStatus {
-            message: message.to_owned(),
+            message: message.into(),
             pid,
             ..status(state, since.unwrap_or_default())
         }
@@ -448,27 +449,28 @@ impl TaskMachine {
     }
 
     fn exited(&mut self, out: &mut Vec<Action>, now: Timestamp, exit: &Exit) {
-        let interrupted = matches!(
-            Reason::of(&exit.message),
-            Some(Reason::LeaseExpired | Reason::StoppedForCopy)
-        );
+        // The shim keeps only the text of the reason for which a container was stopped.
+        let reason = api::earlier::reason(&exit.message);
+        let said = Message::from(&exit.message).because(reason);
+        let interrupted = matches!(reason, Some(Reason::LeaseExpired | Reason::StoppedForCopy));
         let (state, message) = match (self.must_stop(), exit.code) {
-            (true, _) => (TaskState::Shutdown, exit.message.clone()),
+            (true, _) => (TaskState::Shutdown, said),
             // An exit with 0 after the stop signal completes no work.
-            (false, 0) if interrupted => (TaskState::Failed, exit.message.clone()),
+            (false, 0) if interrupted => (TaskState::Failed, said),
             _ if self.unhealthy.is_some() => {
                 (TaskState::Failed, self.unhealthy.take().unwrap_or_default())
             }
-            (false, 0) => (TaskState::Complete, exit.message.clone()),
+            (false, 0) => (TaskState::Complete, said),
             (false, code) if exit.message.is_empty() => {
-                (TaskState::Failed, format!("exit code {code}"))
+                (TaskState::Failed, message!("exit code {code}"))
             }
             (false, code) => (
                 TaskState::Failed,
-                format!("exit code {code}: {}", exit.message),
+                said.after(format_args!("exit code {code}: "))
+                    .because(reason),
             ),
         };
-        let end = self.end_status(state, now, &message, Some(exit.code));
+        let end = self.end_status(state, now, message, Some(exit.code));
         self.clean(out, TaskStatus { interrupted, ..end });
     }
 
@@ -491,7 +493,7 @@ impl TaskMachine {
         &self,
         state: TaskState,
         at: Timestamp,
-        message: &str,
+        message: impl Into<Message>,
         exit_code: Option<i32>,
     ) -> TaskStatus {
         TaskStatus {
@@ -515,11 +517,8 @@ impl TaskMachine {
         reason: &str,
     ) {
         if failures == CLEAN_FAILURES_MAX {
-            if !end.message.is_empty() {
-                end.message.push_str("; ");
-            }
             let note = format!("the container was not removed completely: {reason}");
-            end.message.push_str(&note);
+            end.message = end.message.joined("; ", note);
             self.report(out, end.clone());
         }
         self.phase = Phase::Cleaning { end, failures };

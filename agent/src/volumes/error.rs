@@ -1,7 +1,10 @@
 //! Errors of volumes and binds.
 
+use api::message;
+use api::model::Message;
 use std::io;
 use std::path::PathBuf;
+use tonic::Code;
 
 /// Reason why a volume or bind can't be mounted, inspected or removed.
 #[derive(Debug, thiserror::Error)]
@@ -90,10 +93,7 @@ pub enum VolumeError {
         cure: String,
     },
     /// The volume exists with other options.
-    #[error(
-        "volume {name} exists on this node with other driver options ({existing}){reason}; remove it with `clusterctl \
-         volume rm {name}`, or use another name"
-    )]
+    #[error("{}", self.message())]
     OtherOptions {
         /// Name of the volume.
         name: String,
@@ -130,10 +130,7 @@ pub enum VolumeError {
         error: super::PluginError,
     },
     /// A plugin no longer has a volume that a service has used.
-    #[error(
-        "the plugin {plugin} no longer finds volume {name} ({message}); restore it there, or run `clusterctl volume forget \
-         {name}` to create it again"
-    )]
+    #[error("{}", self.message())]
     LostByPlugin {
         /// Name of the volume.
         name: String,
@@ -164,14 +161,10 @@ pub enum VolumeError {
         users: String,
     },
     /// A move keeps containers away from the volume.
-    #[error(
-        "volume {0} is moving between nodes, is being restored, or has continued on another node; see `clusterctl status`"
-    )]
+    #[error("{}", self.message())]
     Moving(String),
     /// A volume or folder that a service has used is gone.
-    #[error(
-        "{title} has disappeared from this node; restore it, or run `clusterctl volume forget {name}` to start without that data"
-    )]
+    #[error("{}", self.message())]
     Disappeared {
         /// Kind and name.
         title: String,
@@ -179,10 +172,7 @@ pub enum VolumeError {
         name: String,
     },
     /// A container would get an empty volume, while another node has one of that name.
-    #[error(
-        "volume {name} has its data on node {node}, and would be empty here; run the container there, or create a separate \
-         volume on this node with `clusterctl volume create --node self {name}`"
-    )]
+    #[error("{}", self.message())]
     Elsewhere {
         /// Name of the volume.
         name: String,
@@ -195,14 +185,10 @@ pub enum VolumeError {
     )]
     NotPlain(String),
     /// The volume's files would be replaced.
-    #[error(
-        "volume {0} has files already; use another name, or remove it first with `clusterctl volume rm {0}`"
-    )]
+    #[error("{}", self.message())]
     HasFiles(String),
     /// A standby copy has data of another copy than the round's source.
-    #[error(
-        "the standby copy of volume {0} has other data than the volume; see `clusterctl status`"
-    )]
+    #[error("{}", self.message())]
     OtherSource(String),
     /// A standby copy lacks the instant that was chosen.
     #[error("the standby copy of volume {0} has changed since it was chosen; try again")]
@@ -243,17 +229,61 @@ pub enum VolumeError {
 
 impl From<VolumeError> for tonic::Status {
     fn from(error: VolumeError) -> Self {
-        let text = error.to_string();
-        match &error {
-            VolumeError::Name(_) => Self::invalid_argument(text),
-            VolumeError::NotFound(_) => Self::not_found(text),
-            VolumeError::Transfer { source, .. } => rpc::chunks::status_of(source),
-            _ => Self::failed_precondition(text),
-        }
+        let code = match &error {
+            VolumeError::Name(_) => Code::InvalidArgument,
+            VolumeError::NotFound(_) => Code::NotFound,
+            VolumeError::Transfer { source, .. } => return rpc::chunks::status_of(source),
+            _ => Code::FailedPrecondition,
+        };
+        rpc::messages::refusal(code, error.message())
     }
 }
 
 impl VolumeError {
+    fn message(&self) -> Message {
+        match self {
+            Self::OtherOptions {
+                name,
+                existing,
+                reason,
+            } => message!(
+                "volume {name} exists on this node with other driver options ({existing}){reason}";
+                "remove it with {command}, or use another name" => volume_rm(None, name)
+            ),
+            Self::LostByPlugin {
+                name,
+                plugin,
+                message,
+            } => message!(
+                "the plugin {plugin} no longer finds volume {name} ({message})";
+                "restore it there,";
+                "or run {command} to create it again" => volume_forget(None, name)
+            ),
+            Self::Moving(name) => message!(
+                "volume {name} is moving between nodes, is being restored, or has continued on another node";
+                "see {command}" => status()
+            ),
+            Self::Disappeared { title, name } => message!(
+                "{title} has disappeared from this node";
+                "restore it,";
+                "or run {command} to start without that data" => volume_forget(None, name)
+            ),
+            Self::Elsewhere { name, node } => message!(
+                "volume {name} has its data on node {node}, and would be empty here";
+                "run the container there,";
+                "or create a separate volume on this node with {command}" => volume_create_here(name)
+            ),
+            Self::HasFiles(name) => message!(
+                "volume {name} has files already";
+                "use another name,";
+                "or remove it first with {command}" => volume_rm(None, name)
+            ),
+            Self::OtherSource(name) => {
+                message!("the standby copy of volume {name} has other data than the volume"; "see {command}" => status())
+            }
+            _ => self.to_string().into(),
+        }
+    }
     /// Returns true if a lack of disk space has caused the error.
     pub(crate) fn is_disk_full(&self) -> bool {
         matches!(self, Self::Transfer { source, .. } | Self::Io { source, .. }

@@ -89,10 +89,7 @@ impl SlotDir {
         match self.last_files(target) {
             Some(files) if !directory_is_empty(&name, &files)? => {
                 create_parent(&name, volumes.dir())?;
-                let reason = format!(
-                    "files of {} at {target}, in a volume without a name",
-                    self.name
-                );
+                let reason = format!("files of {} at {target}, in an anonymous volume", self.name);
                 let record = VolumeRecord {
                     created_at: rpc::now().0,
                     ..VolumeRecord::default()

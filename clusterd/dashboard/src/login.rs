@@ -6,6 +6,7 @@ use crate::response::{self, Response, code_of};
 use crate::server::Dashboard;
 use crate::session::{login_of, reason, within};
 use crate::view::{layout, parts};
+use api::model::Command;
 use api::model::Timestamp;
 use api::proto::{Confidential, LogInRequest};
 use http::header::{COOKIE, SET_COOKIE};
@@ -74,7 +75,7 @@ fn form(fields: &Fields, error: Option<&str>) -> Markup {
                 }
                 button.primary { "Log in" }
             }
-            p.muted { "An administrator adds users with " code { "clusterctl user add" } "." }
+            p.muted { "An administrator adds users with " code { (Command::any_user_add().line()) } "." }
         },
     )
 }
@@ -106,9 +107,10 @@ pub(crate) async fn log_in(
                 Code::Unauthenticated | Code::ResourceExhausted | Code::InvalidArgument => {
                     reason(&status)
                 }
-                _ => {
-                    "the managers can't check the password now; `clusterctl dashboard` works without a login"
-                }
+                _ => &format!(
+                    "the managers can't check the password now; {} works without a login",
+                    Command::dashboard()
+                ),
             };
             return response::html(code_of(&status), form(fields, Some(text)));
         }

@@ -176,7 +176,7 @@ pub(crate) fn unreadable(error: impl std::fmt::Display) -> Status {
 pub(crate) fn reason(status: &Status) -> &str {
     match (status.code(), status.message()) {
         (Code::Unimplemented, _) => {
-            "the leader runs an earlier release; upgrade clusterd on all managers"
+            "the leader runs an earlier version; upgrade clusterd on all managers"
         }
         (code, "") => code.description(),
         (_, message) => message,

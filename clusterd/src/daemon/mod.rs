@@ -5,6 +5,7 @@ mod recover;
 
 use crate::node::Node;
 use crate::{dashboard, tunnel};
+use api::model::Message;
 use api::proto::{
     DaemonInfo, DiagnoseRequest, Diagnosis, ForceNewClusterRequest, GetInfoRequest, ImageProgress,
     InitReply, InitRequest, JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply,
@@ -13,10 +14,11 @@ use api::proto::{
     UpdateSelfRequest,
 };
 use api::proto::{DashboardData, daemon_server};
+use rpc::messages::refusal;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 /// Queue length for the steps of a join.
@@ -29,8 +31,13 @@ type Steps<T> = ReceiverStream<Result<T, Status>>;
 pub struct Daemon(pub Arc<Node>);
 
 /// Returns the status for an error with all its causes.
-fn refused(error: &anyhow::Error) -> Status {
-    Status::failed_precondition(format!("{error:#}"))
+pub(crate) fn refused(error: &anyhow::Error) -> Status {
+    let text = format!("{error:#}");
+    let own = error.downcast_ref::<Message>();
+    match own.and_then(|own| Some(own.clone().after(text.strip_suffix(own.as_str())?))) {
+        Some(message) => refusal(Code::FailedPrecondition, message),
+        None => Status::failed_precondition(text),
+    }
 }
 
 #[tonic::async_trait]
@@ -108,7 +115,8 @@ impl daemon_server::Daemon for Daemon {
         let mut advice = Vec::from_iter(leave_result.advice.map(str::to_owned));
         if !left.confirmed && !leave_result.was_removed {
             advice.push(format!(
-                "No manager could be told. If there are others, run this there once one is back: clusterctl node rm --force {node}"
+                "No manager could be told. If there are others, run this there once one is back: {}",
+                api::model::Command::node_rm_force(&node.to_string()).line()
             ));
         }
         let (problems, advice) = (left.problems, advice.join("\n"));

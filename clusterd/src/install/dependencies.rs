@@ -65,8 +65,9 @@ pub fn install_missing() -> Result<()> {
     if !system::has("git")
         && let Err(error) = install(&["git"])
     {
-        report(format_args!(
-            "`clusterctl stack link` needs git on the managers: {error:#}"
+        report(format!(
+            "{} needs git on the managers: {error:#}",
+            api::model::Command::any_stack_link()
         ));
     }
     Ok(())

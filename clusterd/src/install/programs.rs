@@ -33,7 +33,7 @@ pub fn find_source() -> Result<Source> {
     let release = release_of(&client)?;
     if release != RELEASE {
         bail!(
-            "{} is version {release}, and clusterd is {RELEASE}: take both from one release",
+            "{} is version {release}, and clusterd is {RELEASE}: take both from one version",
             client.display()
         );
     }

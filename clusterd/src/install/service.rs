@@ -4,6 +4,7 @@ use super::programs;
 use super::system::{self, report};
 use super::units::{CONTAINERS, DAEMON};
 use anyhow::{Result, anyhow, bail};
+use api::message;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -35,11 +36,10 @@ pub fn start(must_restart: bool, socket: &Path) -> Result<()> {
     if !runs_installed_program(&pid) {
         let running = std::fs::read_link(format!("/proc/{pid}/exe"))
             .map_err(|_| with_log(anyhow!("it ended after its start")))?;
-        bail!(
-            "the service runs {} instead of {}: correct ExecStart in the file that `systemctl cat clusterd` shows",
-            running.display(),
-            programs::daemon().display()
-        );
+        bail!(message!(
+            "the service runs {} instead of {}:", running.display(), programs::daemon().display();
+            "correct ExecStart in the file that {command} shows" => daemon_unit()
+        ));
     }
     Ok(())
 }

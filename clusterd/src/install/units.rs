@@ -36,7 +36,7 @@ pub fn write() -> Result<bool> {
         if is_edited(&path)? {
             // It may name another state folder, without which the node would start empty.
             report(format_args!(
-                "kept {}, which has been edited; to get this release's unit, move your settings to /etc/default/clusterd, \
+                "kept {}, which has been edited; to get this version's unit, move your settings to /etc/default/clusterd, \
                  remove the file and run `clusterd install` again",
                 path.display()
             ));

@@ -11,8 +11,10 @@ use crate::identity::{Identity, SharedIdentity, Who};
 use crate::listen;
 use crate::membership::Membership;
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::NodeState;
 use api::model::Role;
+use api::model::{Command, Message};
 use api::proto::ListNodesRequest;
 use api::proto::control_client::ControlClient;
 use rpc::auth::Origin;
@@ -43,7 +45,9 @@ impl Node {
         self.settle_store(who.as_ref())?;
         if who.is_none() {
             tracing::info!(
-                "this machine belongs to no cluster: run `clusterctl init` or `clusterctl join`"
+                "this machine belongs to no cluster: run {} or {}",
+                Command::init(),
+                Command::any_join()
             );
             return Ok(());
         }
@@ -101,7 +105,7 @@ impl Node {
         let known = identity.who.local_addr();
         let why = match verdict {
             Verdict::Unclear(why) => why,
-            _ => format!("waiting for this machine's address {known} to come up"),
+            _ => message!("waiting for this machine's address {known} to come up"),
         };
         self.local
             .control
@@ -171,7 +175,7 @@ impl Node {
     }
 
     /// Sets and logs the reason that this machine has no usable address.
-    fn set_address_problem(&self, why: Option<String>) {
+    fn set_address_problem(&self, why: Option<Message>) {
         self.address_problem.send_if_modified(|before| {
             let is_news = *before != why;
             if let Some(why) = why.as_ref().filter(|_| is_news) {
@@ -336,8 +340,8 @@ impl Node {
         };
         let slot = self.member.read().await;
         let Some(member) = slot.as_ref() else {
-            match self.address_problem.borrow().as_deref() {
-                Some(why) => bail!("this node has not started yet: {why}"),
+            match self.address_problem.borrow().clone() {
+                Some(why) => bail!(why.after("this node has not started yet: ")),
                 None => bail!("this machine belongs to no cluster"),
             }
         };

@@ -5,6 +5,7 @@ use super::Node;
 use crate::checks::{self, Ports};
 use crate::identity::Who;
 use anyhow::Result;
+use api::advice;
 use api::model::Severity::Fault;
 use api::model::{Diagnosis, Finding, FindingKind as Kind, Subject};
 use api::proto::control_client::ControlClient;
@@ -57,7 +58,7 @@ impl Node {
         } else if is_changing {
             found.push(object.not_checked(
                 "its ports and its session were not checked, because it is starting, joining or leaving",
-                "repeat this command; if this persists, see `journalctl -u clusterd`",
+                advice!("repeat this command"; "if this persists, see {command}" => daemon_log()),
             ));
         } else if let Some(who) = &who {
             found.extend(self.contact(who, &object).await);
@@ -72,8 +73,10 @@ impl Node {
             Err(why) => {
                 // The rest is advice for a lost quorum, which a manager's diagnosis gives too.
                 let why = why.lines().next().unwrap_or_default();
-                let cure = "check that this machine reaches the managers' control port, by default 2377/tcp, and run \
-                            `clusterctl doctor` on a manager";
+                let cure = advice!(
+                    "check that this machine reaches the managers' control port, by default 2377/tcp, and run {command} on a \
+                     manager" => doctor()
+                );
                 return Some(object.finding(Fault, Kind::NoSession, why, cure));
             }
         };
@@ -86,7 +89,7 @@ impl Node {
                 Fault,
                 Kind::NoSession,
                 "it reaches the leader, but has no session with it, so it receives no tasks",
-                "to see the reason, log in to it and run `sudo journalctl -u clusterd`",
+                advice!("to see the reason, log in to it and run {command}" => daemon_log().sudo()),
             ));
         }
         findings::of_clock(object, row?.clock_ahead_ms, "the leader")

@@ -2,16 +2,17 @@
 
 use super::{Node, Shown};
 use crate::address_tracker::Verdict;
-use crate::control::LOCKED;
+use crate::control::locked;
 use crate::disconnected_agent::DisconnectedAgent;
 use crate::identity::{Identity, SharedIdentity, Who};
 use agent::LeaveReport;
 use anyhow::{Context, Result, bail};
 use api::model::UnlockKey;
+use rpc::messages::refusal;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Delay after a wrong unlock key.
 const WRONG: Duration = Duration::from_secs(1);
@@ -25,7 +26,7 @@ impl Node {
     /// If it is.
     pub(super) fn refuse_locked(&self) -> Result<()> {
         match self.is_locked() {
-            true => bail!(LOCKED),
+            true => bail!(locked()),
             false => Ok(()),
         }
     }
@@ -36,7 +37,7 @@ impl Node {
     /// If it is.
     pub fn check_unlocked(&self) -> Result<(), Status> {
         match self.is_locked() {
-            true => Err(Status::failed_precondition(LOCKED)),
+            true => Err(refusal(Code::FailedPrecondition, locked())),
             false => Ok(()),
         }
     }
@@ -62,7 +63,7 @@ impl Node {
             manager: watch::channel(None).1,
             is_locked: true,
         }));
-        tracing::warn!("{LOCKED}; containers run on");
+        tracing::warn!("{}; containers run on", locked());
         // The machine may boot faster than its network. Another address is used only after the unlock, when it can be
         // stored.
         loop {

@@ -13,6 +13,7 @@ use crate::listen;
 use crate::membership::Membership;
 use anyhow::{Context, Result, bail};
 use api::convert;
+use api::message;
 use api::model::{ClusterId, Role};
 use api::proto::{RecoverDone, RecoverProgress, RestoreStart};
 use manager::recovery;
@@ -73,16 +74,18 @@ impl Node {
         let mut slot = self.member.write().await;
         self.refuse_locked()?;
         let Some(member) = slot.as_ref() else {
-            bail!(
-                "this machine belongs to no cluster; `clusterctl init` creates one, `clusterctl restore` restores one from a backup"
-            );
+            bail!(message!(
+                "this machine belongs to no cluster";
+                "{command} creates one, {command} restores one from a backup" => init(), any_restore()
+            ));
         };
         let who = member.shared_identity().load().who.clone();
         say(steps, "checking the other managers").await;
         let Some(quorum) = member.quorum().await else {
-            bail!(
-                "this machine is a worker: run this on a manager that is left, or restore a backup (`clusterctl restore`)"
-            );
+            bail!(message!(
+                "this machine is a worker:";
+                "run this on a manager that is left, or restore a backup ({command})" => any_restore()
+            ));
         };
         // Otherwise one cluster would become two, or continue from an empty store.
         if quorum.removals > 0 || (quorum.is_recovering && quorum.me.is_empty()) {
@@ -90,18 +93,16 @@ impl Node {
         }
         // The removal was reported earlier. Another former manager may continue the cluster without knowing of it.
         if quorum.for_good && quorum.up > 1 {
-            bail!(
-                "this machine was removed from the cluster earlier, and {} other managers of that time still run: leave with `clusterctl leave --force` \
-                 and join them, or stop them first",
-                quorum.up - 1
-            );
+            bail!(message!(
+                "this machine was removed from the cluster earlier, and {} other managers of that time still run:", quorum.up - 1;
+                "leave with {command} and join them, or stop them first" => leave_force()
+            ));
         }
         if !quorum.for_good && !quorum.is_lost() {
-            bail!(
-                "{} of {} managers can be reached, which is a majority: the cluster works or soon will; remove lost managers with `clusterctl node rm --force`",
-                quorum.up,
-                quorum.voters
-            );
+            bail!(message!(
+                "{} of {} managers can be reached, which is a majority: the cluster works or soon will", quorum.up, quorum.voters;
+                "remove lost managers with {command}" => any_node_rm(true)
+            ));
         }
         let keys = self.local.key_store.existing()?;
         say(steps, "stopping this manager; containers run on").await;
@@ -294,12 +295,13 @@ async fn refuse_living(restored: &Restored, port: u16) -> Result<()> {
     let others: Vec<String> = others.cloned().collect();
     let there = recovery::who_answers(&restored.material, &others).await?;
     if !there.is_empty() {
-        bail!(
-            "managers of this cluster still answer: {}. A restore removes them, and changes made after the backup are lost. \
-             Join them, or, if they have lost their majority, run `clusterctl init --force-new-cluster` on one. To try the backup \
-             without disturbing them, use --from with --rehearse; to replace them, add --force",
-            there.join(", ")
-        );
+        bail!(message!(
+            "managers of this cluster still answer: {}. A restore removes them, and changes made after the backup are lost.",
+            there.join(", ");
+            "Join them, or, if they have lost their majority, run {command} on one. To try the backup without disturbing them, use \
+             --from with --rehearse" => init_new_cluster();
+            "to replace them, add --force"
+        ));
     }
     Ok(())
 }
@@ -316,9 +318,11 @@ fn refuse_other(member: Option<&Who>, of: ClusterId, expected: &str) -> Result<(
             "this is a backup of another cluster ({of}): this machine belongs to {}; use the right file, or a machine that belongs to no cluster",
             who.cluster
         ),
-        Some(who) if who.role == Role::Manager => bail!(
-            "this machine is a manager of the cluster that is to be restored: if it has lost its majority, `clusterctl init --force-new-cluster` keeps changes that are newer than the backup; to restore anyway, `clusterctl leave --force` first"
-        ),
+        Some(who) if who.role == Role::Manager => bail!(message!(
+            "this machine is a manager of the cluster that is to be restored:";
+            "if it has lost its majority, {command} keeps changes that are newer than the backup" => init_new_cluster();
+            "to restore anyway, {command} first" => leave_force()
+        )),
         Some(_) => bail!(
             "this machine is a worker of the cluster that is to be restored and keeps running its containers; restore on a machine that belongs to no cluster"
         ),

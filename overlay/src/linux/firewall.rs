@@ -8,6 +8,8 @@ use crate::{
         dropping_filter, examine_filter, link_patterns, removal_changes,
     },
 };
+use message::Message;
+use message::message;
 use serde_json::Value;
 use std::{
     fs,
@@ -26,7 +28,7 @@ static OPENING: Mutex<()> = Mutex::new(());
 ///
 /// # Errors
 /// If the namespace can't be entered.
-pub fn open_firewalls(host: &Ns) -> Result<Vec<String>> {
+pub fn open_firewalls(host: &Ns) -> Result<Vec<Message>> {
     let _opening = OPENING.lock().unwrap_or_else(PoisonError::into_inner);
     visit_firewalls(host, open_filter, open_firewalld)
 }
@@ -35,7 +37,7 @@ pub fn open_firewalls(host: &Ns) -> Result<Vec<String>> {
 ///
 /// # Errors
 /// If the namespace can't be entered.
-pub fn examine_firewalls(host: &Ns) -> Result<Vec<String>> {
+pub fn examine_firewalls(host: &Ns) -> Result<Vec<Message>> {
     visit_firewalls(
         host,
         |rules| open_filter(rules).map(|_| Vec::new()),
@@ -46,9 +48,9 @@ pub fn examine_firewalls(host: &Ns) -> Result<Vec<String>> {
 /// Applies `open_filter` to the rules of iptables and `open_firewalld` to firewalld, and returns all warnings.
 fn visit_firewalls(
     host: &Ns,
-    open_filter: fn(&str) -> std::result::Result<Vec<String>, String>,
-    open_firewalld: fn() -> std::result::Result<(), String>,
-) -> Result<Vec<String>> {
+    open_filter: fn(&str) -> std::result::Result<Vec<String>, Message>,
+    open_firewalld: fn() -> std::result::Result<(), Message>,
+) -> Result<Vec<Message>> {
     host.run(|| {
         let mut problems = Vec::new();
         let chains = forward_chains();
@@ -96,7 +98,7 @@ pub fn restore_firewalls(host: &Ns) -> Result<()> {
         }
         match problems.is_empty() {
             true => Ok(()),
-            false => Err(Error::Firewall(problems.join("; "))),
+            false => Err(Error::Firewall(Message::all(problems).to_string())),
         }
     })
 }
@@ -148,16 +150,16 @@ fn accepts_containers(chain: &ForeignChain) -> bool {
 /// Changes the table `filter` with the first of `programs` that this host has.
 fn change_iptables(
     programs: &[&str],
-    changes: impl Fn(&str) -> std::result::Result<Vec<String>, String>,
-) -> std::result::Result<(), String> {
+    changes: impl Fn(&str) -> std::result::Result<Vec<String>, Message>,
+) -> std::result::Result<(), Message> {
     let listed = programs.iter().find_map(|program| {
         let listing = run(program, &["-w", "5", "-S"]).ok()?;
         Some((program, listing))
     });
     let Some((program, listing)) = listed else {
-        return Err(format!(
-            "the firewall may drop containers' packets, but {} can't be run; install the iptables package",
-            programs.join(" and ")
+        return Err(message!(
+            "the firewall may drop containers' packets, but {} can't be run", programs.join(" and ");
+            "install the iptables package"
         ));
     };
     for change in changes(&listing)? {
@@ -172,19 +174,19 @@ fn change_iptables(
     Ok(())
 }
 
-fn open_filter(listing: &str) -> std::result::Result<Vec<String>, String> {
+fn open_filter(listing: &str) -> std::result::Result<Vec<String>, Message> {
     match examine_filter(listing) {
         Filter::Accepts(changes) => Ok(changes),
         Filter::Drops => Err(dropping_filter()),
     }
 }
 
-fn close_filter(listing: &str) -> std::result::Result<Vec<String>, String> {
+fn close_filter(listing: &str) -> std::result::Result<Vec<String>, Message> {
     Ok(removal_changes(listing))
 }
 
 /// Adds containers' links to the zone. Packets of the link between the nodes are translated, which firewalld accepts.
-fn open_firewalld() -> std::result::Result<(), String> {
+fn open_firewalld() -> std::result::Result<(), Message> {
     let [link, _] = link_patterns();
     if run(
         "firewall-cmd",
@@ -197,7 +199,7 @@ fn open_firewalld() -> std::result::Result<(), String> {
     let add = format!("--add-interface={link}");
     let added = run("firewall-cmd", &[ZONE, &add]);
     added.map(drop).map_err(|error| {
-        format!(
+        message!(
             "firewalld may drop containers' packets: `firewall-cmd {ZONE} {add}` failed: {error}"
         )
     })

@@ -2,6 +2,7 @@
 
 use super::host_thread::HostThread;
 use crate::{Error, PortBinding, Protocol, PublishedPort, Result};
+use message::Command;
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, getsockname, setsockopt, socket, sockopt,
 };
@@ -131,7 +132,10 @@ fn holder(port: PublishedPort) -> Option<String> {
             let command = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
             // The daemon holds the proxy's sockets too.
             if command.trim() == "clusterd-proxy" {
-                return Some("the cluster's routes (see `clusterctl route ls`)".into());
+                return Some(format!(
+                    "the cluster's routes (see {})",
+                    Command::route_ls()
+                ));
             }
             first.get_or_insert_with(|| format!("{} (pid {pid})", command.trim()));
             if command.trim() != "clusterd" {

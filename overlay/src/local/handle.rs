@@ -14,6 +14,7 @@ use crate::{
     plan::{GATEWAY_BRIDGE, local_bridge},
 };
 use ipnet::Ipv4Net;
+use message::Command;
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -395,8 +396,10 @@ impl LocalNetworks {
 
     async fn wait_for_overlay(&self, net: &Arc<ContainerNet>) -> Result<()> {
         let mut results = self.registry.guest_results.subscribe();
-        let mut result =
-            Err("the managers have not sent them to this node; see `clusterctl status`".to_owned());
+        let mut result = Err(format!(
+            "the managers have not sent them to this node; see {}",
+            Command::status()
+        ));
         let done = results.wait_for(|results| {
             let own = results.get(&net.id).filter(|(of, _)| Arc::ptr_eq(of, net));
             own.inspect(|(_, own)| result.clone_from(own)).is_some()

@@ -10,6 +10,7 @@ use crate::{
     },
     plan::{GATEWAY_BRIDGE, LocalRules, local_bridge, local_veth},
 };
+use message::Message;
 use std::{
     collections::BTreeSet,
     path::Path,
@@ -111,7 +112,7 @@ impl Host {
     }
 
     /// Has other firewalls accept containers' packets. Returns warnings about those that don't.
-    pub async fn open_firewalls(&self) -> Result<Vec<String>> {
+    pub async fn open_firewalls(&self) -> Result<Vec<Message>> {
         let ns = self.ns.clone();
         blocking(move || open_firewalls(&ns)).await
     }

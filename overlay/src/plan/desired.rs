@@ -11,6 +11,8 @@ use super::{
 };
 use crate::{ContainerNet, Network, NetworkId, TaskId, TaskNet, View};
 use ipnet::{Ipv4Net, Ipv6Net};
+use message::Message;
+use message::message;
 use std::{
     collections::BTreeMap,
     net::{Ipv4Addr, SocketAddrV4},
@@ -107,17 +109,16 @@ impl NodeParams {
 
     /// Returns a warning if the largest packets of a network travel in fragments.
     #[must_use]
-    pub fn fragments_warning(&self, network: &Network) -> Option<String> {
+    pub fn fragments_warning(&self, network: &Network) -> Option<Message> {
         let excess = self
             .network_mtu(network)
             .checked_sub(self.unfragmented_mtu(network));
         excess.filter(|excess| *excess > 0).map(|excess| {
-            format!(
-                "network {} has IPv6, which needs an MTU of {MTU_MIN}, so its largest packets go between nodes in fragments, \
-                 which is slower; raise the smallest MTU of the nodes' links from {} to {}, or turn IPv6 off",
-                network.name,
-                self.underlay_mtu,
-                self.underlay_mtu + excess
+            message!(
+                "network {} has IPv6, which needs an MTU of {MTU_MIN}, so its largest packets go between nodes in fragments, which \
+                 is slower",
+                network.name;
+                "raise the smallest MTU of the nodes' links from {} to {}, or turn IPv6 off", self.underlay_mtu, self.underlay_mtu + excess
             )
         })
     }

@@ -2,6 +2,8 @@
 //! nftables table doesn't help against another table that drops, so the rules have to be in theirs.
 
 use super::{ingress::INGRESS_IF, names::HOST_VETH_PREFIX};
+use message::Message;
+use message::message;
 
 /// Chain with the overlay's rules in the table of iptables.
 const CHAIN: &str = "CLUSTERD-FORWARD";
@@ -103,12 +105,13 @@ pub fn examine_filter(listing: &str) -> Filter {
 
 /// Returns the warning about an administrator's iptables rules that drop containers' packets.
 #[must_use]
-pub fn dropping_filter() -> String {
+pub fn dropping_filter() -> Message {
     let [tasks, ingress] = link_patterns();
-    format!(
+    message!(
         "the firewall (iptables: chain FORWARD) drops forwarded packets, so containers may reach nothing outside and published \
-         ports may not answer; to let them pass, add `-i {tasks} -j ACCEPT`, `-o {tasks} -j ACCEPT`, `-i {ingress} -j ACCEPT` and \
-         `-o {ingress} -j ACCEPT` to this chain"
+         ports may not answer";
+        "to let them pass, add `-i {tasks} -j ACCEPT`, `-o {tasks} -j ACCEPT`, `-i {ingress} -j ACCEPT` and `-o {ingress} -j \
+         ACCEPT` to this chain"
     )
 }
 
@@ -135,12 +138,13 @@ pub struct ForeignChain {
 
 /// Returns the warning about a chain that drops containers' packets.
 #[must_use]
-pub fn dropping_chain(chain: &ForeignChain) -> String {
+pub fn dropping_chain(chain: &ForeignChain) -> Message {
     let ForeignChain { table, name } = chain;
     let links = format!("{{ \"{HOST_VETH_PREFIX}*\", \"{INGRESS_IF}\" }}");
-    format!(
-        "the firewall (nftables: table {table}, chain {name}) drops forwarded packets, so containers may reach nothing \
-         outside and published ports may not answer; add `iifname {links} accept` and `oifname {links} accept` to this chain"
+    message!(
+        "the firewall (nftables: table {table}, chain {name}) drops forwarded packets, so containers may reach nothing outside and \
+         published ports may not answer";
+        "add `iifname {links} accept` and `oifname {links} accept` to this chain"
     )
 }
 

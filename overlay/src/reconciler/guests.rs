@@ -11,6 +11,7 @@ use crate::{
     local::{Guest, GuestResults},
     plan::{self, NodeState, PeerNs, TaskNetState, TaskOp},
 };
+use message::Command;
 use std::{collections::BTreeMap, sync::Arc};
 
 impl State {
@@ -104,7 +105,7 @@ impl State {
         let Some(local) = &self.local else { return };
         let ingress = self.view.ingress.ports.keys();
         let mut ports: BTreeMap<_, _> = ingress
-            .map(|port| (*port, "a service (see `clusterctl service ls`)".to_owned()))
+            .map(|port| (*port, format!("a service (see {})", Command::service_ls())))
             .collect();
         for task in self.locals().map(|local| &local.net) {
             let name = task.names.first().map_or(task.id.as_str(), String::as_str);

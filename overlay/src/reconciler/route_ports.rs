@@ -7,6 +7,9 @@ use crate::{
     linux::{UNKNOWN_HOLDER, listen_tcp, port_user, stop_listening},
     proxy_companion::settings::{PORT, entry_of},
 };
+use message::Command;
+use message::Message;
+use message::message;
 use proxy::Scheme;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,17 +62,20 @@ impl RoutePorts {
     }
 
     /// Returns one text for each port.
-    pub fn problems(&self) -> impl Iterator<Item = String> {
+    pub fn problems(&self) -> impl Iterator<Item = Message> {
         let holders = self
             .taken
             .iter()
             .map(|(addr, (holder, _))| (addr.port(), holder));
-        BTreeMap::from_iter(holders).into_iter().map(|(port, holder)| {
-            format!(
-                "port {port}/tcp is in use by {holder}; stop that, or keep routes off this node with `clusterctl cluster \
-                 update --route-constraint`"
-            )
-        })
+        BTreeMap::from_iter(holders)
+            .into_iter()
+            .map(|(port, holder)| {
+                message!(
+                    "port {port}/tcp is in use by {holder}";
+                    "stop that,";
+                    "or keep routes off this node with {command}" => any_route_constraint()
+                )
+            })
     }
 }
 
@@ -157,7 +163,7 @@ impl State {
     fn port_publisher(&self, published: u16) -> Option<String> {
         let protocol = Protocol::Tcp;
         if self.ingress.is_open(&(protocol, published)) {
-            return Some("a service (see `clusterctl service ls`)".into());
+            return Some(format!("a service (see {})", Command::service_ls()));
         }
         let is_it = |port: &PublishedPort| (port.protocol, port.published) == (protocol, published);
         if let Some(task) = self

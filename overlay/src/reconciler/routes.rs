@@ -13,6 +13,8 @@ use crate::{
         settings::{KEYS, QUERIES, TABLE, entry_of, seal},
     },
 };
+use message::Message;
+use message::message;
 use std::{
     collections::BTreeMap,
     fs::{self, Permissions},
@@ -38,9 +40,9 @@ pub(super) struct RouteState {
     is_clean: bool,
     pub ports: RoutePorts,
     /// Entries that the proxy has refused.
-    refused: Vec<String>,
+    refused: Vec<Message>,
     /// Failure of the last reconciliation.
-    failure: Option<String>,
+    failure: Option<Message>,
     /// Waits until the tasks that have left the routes have answered their requests.
     pub finishing: JoinSet<io::Result<ProxyStatus>>,
     /// Runs [`report_failing_routes`] while the node serves routes.
@@ -143,7 +145,7 @@ impl State {
         }
         let done = self.serve_routes(routes, links).await;
         self.routes.failure = done.as_ref().err().map(|error| {
-            format!("its proxy can't be set up: {error}; see the log of clusterd on that node")
+            message!("its proxy can't be set up: {error}"; "see the log of clusterd on that node")
         });
         self.report_routes();
         done
@@ -280,11 +282,11 @@ impl State {
             Ok(status) => status
                 .problems
                 .iter()
-                .map(|problem| format!("its proxy refuses the {problem}"))
+                .map(|problem| message!("its proxy refuses the {problem}"))
                 .collect(),
-            Err(error) => vec![format!(
-                "its proxy doesn't answer ({error}); see the log of clusterd on that node"
-            )],
+            Err(error) => vec![
+                message!("its proxy doesn't answer ({error})"; "see the log of clusterd on that node"),
+            ],
         };
         self.report_routes();
     }
@@ -309,7 +311,7 @@ impl State {
         let problems = ports
             .problems()
             .chain(failure.iter().chain(refused).cloned());
-        let problems: Vec<String> = problems.take(PROBLEMS_MAX).collect();
+        let problems: Vec<Message> = problems.take(PROBLEMS_MAX).collect();
         self.report.send_if_modified(|report| {
             let is_new = report.route_problems != problems;
             report.route_problems = problems;

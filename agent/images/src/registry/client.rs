@@ -1,5 +1,6 @@
 //! Requests to one registry, with authentication, redirects and retries.
 
+use message::advice;
 use std::io;
 use std::time::{Duration, SystemTime};
 
@@ -290,7 +291,9 @@ impl Registry {
                 name,
                 registry,
                 reason,
-                cure: "its quota lasts for hours, so raise it with `clusterctl login`, or start clusterd with --registry-mirror",
+                cure: advice!(
+                    "its quota lasts for hours, so raise it with {command}, or start clusterd with --registry-mirror" => any_login()
+                ),
             },
             _ => self.bad_answer(reason),
         };
@@ -325,7 +328,7 @@ impl Registry {
             name: self.name.clone(),
             registry: self.host.clone(),
             reason: reason.to_string(),
-            cure: "try again later or ask its operator",
+            cure: "try again later or ask its operator".into(),
         }
     }
 

@@ -9,6 +9,7 @@
 //! - Like any image, the copy enters the index after its files are synced. A crash before that leaves only garbage.
 //! - A copy without a name is not listed, and is removed with its original unless it is in use.
 
+use message::Command;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::symlink;
@@ -110,7 +111,7 @@ impl Store {
             index.repacked.insert(id, copy);
             Ok(())
         })?;
-        tracing::info!(image = %id, %copy, "packed an image of release 0.1.0 again");
+        tracing::info!(image = %id, %copy, "packed an image of version 0.1.0 again");
         Ok(copy)
     }
 
@@ -137,7 +138,7 @@ impl Store {
             Err(error) => tracing::warn!(
                 image = %id,
                 error = error.full(),
-                "other nodes can't copy an image of release 0.1.0; `clusterctl save` tries to pack it again"
+                "other nodes can't copy an image of version 0.1.0; {} tries to pack it again", Command::any_save()
             ),
         }
     }

@@ -15,7 +15,7 @@ impl Exit {
     pub fn new(status: &runtime::ExitStatus, memory_max: Option<u64>) -> Self {
         let message = if status.oom_killed {
             let reason = match memory_max {
-                Some(bytes) => format!("limit {} MiB", bytes >> 20),
+                Some(bytes) => format!("limit {}", api::text::memory(bytes)),
                 None => "it has no limit: the node has no memory left".to_owned(),
             };
             // The first process may have survived another one of the container.

@@ -1,6 +1,6 @@
 //! The wait of a healthy task until it serves its routes.
 
-use api::model::{Reason, Timestamp};
+use api::model::{Message, Reason, Timestamp};
 use api::proto::ClosedPort;
 
 /// Shortest and longest pause between two trials. In between it is a twentieth of the wait.
@@ -16,7 +16,7 @@ pub(super) struct RouteWait {
     began: Timestamp,
     deadline: Timestamp,
     other_address_since: Option<Timestamp>,
-    reported: String,
+    reported: Message,
 }
 
 impl RouteWait {
@@ -25,7 +25,7 @@ impl RouteWait {
             began: now,
             deadline: deadline.max(now.plus_ms(GRACE_MS)),
             other_address_since: None,
-            reported: String::new(),
+            reported: Message::default(),
         }
     }
 
@@ -37,8 +37,8 @@ impl RouteWait {
         &mut self,
         closed: &ClosedPort,
         now: Timestamp,
-    ) -> Result<(u64, Option<String>), String> {
-        let message = format!("{}: it {}", Reason::ClosedRoute, closed.text());
+    ) -> Result<(u64, Option<Message>), Message> {
+        let message = Reason::ClosedRoute.with(format!(": it {}", closed.text()));
         let since = self.other_address_since.unwrap_or(now);
         self.other_address_since = closed.has_other_address.then_some(since);
         let is_over = now >= self.deadline || self.began.is_far_after(now);

@@ -1,5 +1,7 @@
 //! The error of all operations.
 
+use message::Message;
+use message::advice;
 use std::io;
 
 use rustic_core::RusticError;
@@ -8,11 +10,51 @@ use serde::{Deserialize, Serialize};
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{message}")]
+#[error("{}", self.explained("NAME"))]
 pub struct Error {
     pub kind: ErrorKind,
     /// Names the cause and the cure. Contains no secret.
     pub message: String,
+    /// A cure that needs the repository's name, which only the caller knows.
+    #[serde(default)]
+    pub remedy: Option<Remedy>,
+}
+
+/// Way to repair a repository.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Remedy {
+    /// Remove the snapshots whose data is lost.
+    PruneDamaged,
+    /// Make room in the storage.
+    FreeSpace,
+}
+
+impl Remedy {
+    /// Returns the cure for the repository with this name.
+    #[must_use]
+    pub fn cure(self, name: &str) -> Message {
+        match self {
+            Self::PruneDamaged => {
+                advice!("remove the damaged snapshots with {command}" => repository_prune_damaged(name))
+            }
+            Self::FreeSpace => {
+                advice!("free space there,"; "or delete a snapshot with {command}" => repository_prune_snapshot("ID", name))
+            }
+        }
+    }
+}
+
+impl Error {
+    /// Returns the message with its cure, for the repository with this name.
+    #[must_use]
+    pub fn explained(&self, name: &str) -> Message {
+        let cure = self.remedy.map(|remedy| remedy.cure(name));
+        Message::from(&self.message).and(cure.unwrap_or_default())
+    }
+
+    pub(crate) fn with(self, remedy: Option<Remedy>) -> Self {
+        Self { remedy, ..self }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +88,7 @@ impl ErrorKind {
         Error {
             kind: self,
             message: message.into(),
+            remedy: None,
         }
     }
 }
@@ -56,18 +99,13 @@ pub fn damaged(problem: impl std::fmt::Display) -> Error {
     ))
 }
 
-/// For damage that [`crate::Prune`] cures. The caller replaces NAME with the repository's name.
+/// For damage that [`crate::Prune`] cures.
 pub fn lost(problem: impl std::fmt::Display) -> Error {
-    ErrorKind::Damaged.error(format!(
-        "the repository has lost data: {problem}; remove the damaged snapshots with `clusterctl repository prune --damaged NAME`"
-    ))
+    let error = ErrorKind::Damaged.error(format!("the repository has lost data: {problem}"));
+    error.with(Some(Remedy::PruneDamaged))
 }
 
-/// The cure for a full storage.
-pub const FREE_SPACE: &str =
-    "free space there, or delete a snapshot with `clusterctl repository prune --snapshot ID NAME`";
-
-/// For errors that name their file.
+/// For errors of the local files.
 pub fn files(error: io::Error) -> Error {
     ErrorKind::Files.error(error.to_string())
 }

@@ -23,7 +23,7 @@ mod request;
 mod store;
 
 pub use child::main as child_main;
-pub use error::{Error, ErrorKind, FREE_SPACE};
+pub use error::{Error, ErrorKind, Remedy};
 pub use location::{Bucket, Location};
 pub use parent::{ARGUMENT, THIS_PROGRAM, run};
 pub use request::*;

@@ -3,6 +3,7 @@
 //! The process sends the calls of its storage over a socket, and [`serve`] performs them on the
 //! folder. A message is a header in JSON and a body, each after its length.
 
+use message::Command;
 use std::io::{self, BufWriter, Read, Write};
 use std::ops::Range;
 use std::os::unix::net::UnixStream;
@@ -154,7 +155,8 @@ impl Relay {
         self.returned.notify_one();
         let (answer, content) = exchanged.map_err(|error| {
             ErrorKind::Unreachable.error(format!(
-                "can't reach the node with the repository's folder ({error}): see `clusterctl doctor`"
+                "can't reach the node with the repository's folder ({error}): see {}",
+                Command::doctor()
             ))
         })?;
         Ok((answer?, content))

@@ -160,7 +160,7 @@ pub struct Saved {
     /// Files that were new or changed.
     pub files_read: u64,
     /// Damage of the repository that doesn't affect this snapshot.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<crate::Error>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

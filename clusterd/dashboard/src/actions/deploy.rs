@@ -10,6 +10,7 @@ use crate::view::text;
 use api::model::{LEVEL_0_2, StackSpec};
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, DeployStackRequest, GetStatusRequest, StackChange};
+use api::wire::Marked;
 use compose::FILE_LIMIT;
 use http::StatusCode;
 use hyper::body::Incoming;
@@ -103,7 +104,9 @@ async fn plan_or_deploy(
 /// Returns a reply whose notes begin with its remarks about data.
 fn with_remarks(response: tonic::Response<DeployStackReply>) -> DeployStackReply {
     let (headers, mut reply, _) = response.into_parts();
-    reply.notes.splice(..0, rpc::remarks::read(&headers));
+    reply
+        .notes
+        .splice(..0, rpc::remarks::read(&headers).wire_text());
     reply
 }
 

@@ -4,9 +4,11 @@ use super::action::{Action, Verb};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{releases, text};
+use api::message;
 use api::proto::{ListRepositoriesRequest, PlanDrainRequest};
 use maud::{Markup, html};
-use tonic::Status;
+use rpc::messages::refusal;
+use tonic::{Code, Status};
 
 /// Content of a dialog.
 struct Question {
@@ -183,8 +185,9 @@ async fn back_up(session: &Session, action: &Action) -> Result<Question, Status>
         .into_inner()
         .repositories;
     if repositories.is_empty() {
-        return Err(Status::failed_precondition(
-            "the cluster has no repository for backups; add one with `clusterctl repository create`",
+        return Err(refusal(
+            Code::FailedPrecondition,
+            message!("the cluster has no repository for backups"; "add one with {command}" => any_repository_create()),
         ));
     }
     let body = html! {

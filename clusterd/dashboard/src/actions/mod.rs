@@ -6,6 +6,7 @@ pub mod deploy;
 mod dialog;
 mod pasted;
 
+use api::wire::Marked;
 pub(crate) use backups::Backups;
 
 use crate::fields::Fields;
@@ -62,7 +63,7 @@ async fn call(
                     replicas,
                 })
                 .await?;
-            *remarks = rpc::remarks::read(reply.metadata());
+            *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Scaling {name} to {}.", text::count(replicas, "task"))
         }
         Verb::Restart => {
@@ -71,7 +72,7 @@ async fn call(
                     service: name.clone(),
                 })
                 .await?;
-            *remarks = rpc::remarks::read(reply.metadata());
+            *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Restarting {name}.")
         }
         Verb::Rollback => {
@@ -80,7 +81,7 @@ async fn call(
                     service: name.clone(),
                 })
                 .await?;
-            *remarks = rpc::remarks::read(reply.metadata());
+            *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Rolling {name} back.")
         }
         Verb::Release => {
@@ -92,7 +93,7 @@ async fn call(
                 ..RollbackStackRequest::default()
             };
             let reply = client.rollback_stack(request).await?;
-            *remarks = rpc::remarks::read(reply.metadata());
+            *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Rolling {name} back to release {number}.")
         }
         Verb::Drain => {

@@ -1,13 +1,15 @@
 //! Reads a pasted Compose file. It has no folder and no environment: it must not reach those of the manager.
 
-use api::model::StackSpec;
+use api::model::{Command, StackSpec};
 use compose::Input;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
+use std::sync::LazyLock;
 
 /// Start of relative paths. It is only a mark, and is never opened.
 const FOLDER: &str = "/(pasted)";
-const CURE: &str = "use `clusterctl deploy` in the project's folder";
+static CURE: LazyLock<String> =
+    LazyLock::new(|| format!("use {} in the project's folder", Command::deploy()));
 
 /// Returns the stack and the warnings, or all errors. An empty `stack` takes the file's `name`.
 pub(super) fn read(stack: &str, file: &str) -> Result<(StackSpec, Vec<String>), Vec<String>> {
@@ -20,7 +22,7 @@ pub(super) fn read(stack: &str, file: &str) -> Result<(StackSpec, Vec<String>), 
         };
         Err(Error::new(
             kind,
-            format!("a pasted file can't use other files; {CURE}"),
+            format!("a pasted file can't use other files; {}", *CURE),
         ))
     };
     let mut input = Input {
@@ -43,8 +45,9 @@ pub(super) fn read(stack: &str, file: &str) -> Result<(StackSpec, Vec<String>), 
         compose::read_with_builds(input).map_err(|errors| texts(&errors))?;
     let built = builds.iter().map(|build| {
         format!(
-            "image {}: a pasted file can't build; {CURE}",
-            build.tags.join(", ")
+            "image {}: a pasted file can't build; {}",
+            build.tags.join(", "),
+            *CURE
         )
     });
     let errors: Vec<String> = built.chain(relative_mounts(&spec)).collect();
@@ -72,7 +75,9 @@ fn relative_mounts(spec: &StackSpec) -> Vec<String> {
                 || device.is_some_and(|path| path.starts_with(FOLDER))
             {
                 let target = &mount.target;
-                errors.push(format!("service {name}: the mount at {target} has a relative path, and a pasted file has no folder; {CURE}"));
+                errors.push(format!(
+                    "service {name}: the mount at {target} has a relative path, and a pasted file has no folder; {}", *CURE
+                ));
             }
         }
     }

@@ -59,7 +59,7 @@ fn machine(node: &Node, state: &str) -> Markup {
             (property("Availability", [availability]))
             (property("Address", [format!("{}:{}", node.addr, node.port)]))
             (property("Public addresses", node.public_addresses()))
-            (property("Resources", [text::cpus(description.nano_cpus), text::bytes(description.memory_bytes)]))
+            (property("Resources", [text::cpus(description.nano_cpus), text::memory(description.memory_bytes)]))
             (property("Platform", [format!("{}/{}", description.os, description.arch)]))
             (property("Version", [&description.version]))
             (property("Labels", node.spec.labels.iter().map(|(key, value)| format!("{key}={value}"))))

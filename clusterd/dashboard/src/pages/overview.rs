@@ -5,7 +5,7 @@ use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, tasks, text};
-use api::model::{NodeId, NodeState, Role};
+use api::model::{Command, NodeId, NodeState, Role};
 use api::proto::{ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
             }
             (findings::card(found))
         } @else {
-            (parts::notice(Tone::Warn, "The leader runs an earlier release; `clusterctl status` shows what needs attention."))
+            (parts::notice(Tone::Warn, &format!("The leader runs an earlier version; {} shows what needs attention.", Command::status())))
         }
         (totals(&nodes.all, &services))
         @if services.iter().any(|it| !it.service.spec.routes.is_empty()) { (parts::detail()) }
@@ -52,7 +52,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
             }
         }
         @if services.is_empty() {
-            div.card id="first-step" { (parts::empty("No services yet", "`clusterctl deploy -c compose.yml NAME` runs a Compose file.")) }
+            div.card id="first-step" { (parts::empty("No services yet", &format!("{} runs a Compose file.", Command::deploy_file()))) }
         }
     })
 }
@@ -117,7 +117,7 @@ fn node(view: &NodeView, own: &[&TaskView]) -> Markup {
             }
             p.muted {
                 (node.addr.to_string()) " · " (text::cpus(description.nano_cpus)) " · "
-                (text::bytes(description.memory_bytes)) " · " (text::count(own.len(), "task"))
+                (text::memory(description.memory_bytes)) " · " (text::count(own.len(), "task"))
             }
             (tasks::chips(own, node.status.state == NodeState::Down))
         }

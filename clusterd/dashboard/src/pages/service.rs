@@ -101,7 +101,7 @@ fn log() -> Markup {
 fn mount(mount: &Mount) -> String {
     let source = match &mount.source {
         MountSource::Volume(name) | MountSource::Bind(name) => name.as_str(),
-        MountSource::Anonymous => "volume without a name",
+        MountSource::Anonymous => "anonymous volume",
         MountSource::Tmpfs(_) => "tmpfs",
     };
     format!(
@@ -117,7 +117,7 @@ fn settings(view: &ServiceView) -> Markup {
     let amounts = |cpus: Option<u64>, memory: Option<u64>| {
         cpus.map(text::cpus)
             .into_iter()
-            .chain(memory.map(text::bytes))
+            .chain(memory.map(text::memory))
     };
     let resources = &container.resources;
     let labels = spec.labels.iter().chain(&container.labels);

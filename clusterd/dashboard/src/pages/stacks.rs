@@ -5,6 +5,7 @@ use super::{Address, Page};
 use crate::fields::link;
 use crate::session::Session;
 use crate::view::{findings, parts, releases, services, tasks, text};
+use api::model::Command;
 use api::proto::{ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ pub(super) async fn all(session: &Session) -> Result<Markup, Status> {
         }
         @if let Some(single) = &single { (parts::card("single", "Without a stack", &services::table(single))) }
         @if all.is_empty() {
-            div.card { (parts::empty("No services yet", "`clusterctl deploy -c compose.yml NAME` runs a Compose file.")) }
+            div.card { (parts::empty("No services yet", &format!("{} runs a Compose file.", Command::deploy_file()))) }
         }
     })
 }

@@ -43,7 +43,7 @@ pub fn usage(points: &[HistoryPoint], window: Window<'_>) -> Markup {
     let memory = series.chart(
         "Memory",
         &[("", |it| (!it.lacks_memory).then_some(it.memory_bytes))],
-        text::bytes,
+        text::memory,
     );
     let lines: [Line<HistoryPoint>; 2] = [
         ("in ", |it| {

@@ -59,7 +59,7 @@ fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
     html! {
         (parts::badge(tone, severity.as_str()))
         div {
-            @for fact in api::text::clauses(&titled(finding), "; ") { p { (parts::prose(&sentence(fact, '.'))) } }
+            @for fact in api::text::facts(&titled(finding)) { p { (parts::prose(&sentence(fact, '.'))) } }
             @for cure in cures {
                 p.muted { (parts::prose(&sentence(&cure.purpose, if cure.command.is_empty() { '.' } else { ':' }))) }
                 @if !cure.command.is_empty() { p.command { code { (cure.command) } } }

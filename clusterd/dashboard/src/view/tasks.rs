@@ -90,7 +90,7 @@ fn row(view: &TaskView, is_node_down: bool) -> Markup {
     let reason = match status.exit_code {
         _ if is_node_down && !is_ended => "its node is down".to_owned(),
         Some(code) if status.message.is_empty() => format!("exit code {code}"),
-        _ => status.message.clone(),
+        _ => status.message.to_string(),
     };
     html! {
         tr.ended[is_ended] id={ "task-" (task.id.to_string()) } {

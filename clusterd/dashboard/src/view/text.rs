@@ -1,6 +1,6 @@
 //! Numbers, times and commands as text.
 
-pub use api::text::bytes;
+pub use api::text::{bytes, memory};
 use maud::{Markup, html};
 
 /// Formats billionths of a processor.

@@ -6,6 +6,7 @@ use super::query::Settings;
 use super::session::Session;
 use crate::Api;
 use crate::protocol::ApiError;
+use api::message;
 use api::model::{ContainerSpec, Mount, MountSource, registry_of};
 use builder::{Built, Download, Error, Event, Host, Prepared, Process, ProcessMount, Step, Wanted};
 use images::{ImageId, ProgressFn, Reference};
@@ -223,7 +224,13 @@ impl Host for NodeHost {
         if self.settings.lacks_power
             && !matches!(network.as_deref(), None | Some("none" | "bridge"))
         {
-            return Err(Error::Host("a commit may not choose the network of its build; an administrator admits that with `clusterctl stack link --allow power`".into()));
+            return Err(Error::Host(
+                message!(
+                    "a commit may not choose the network of its build";
+                    "an administrator admits that with {command}" => any_stack_power()
+                )
+                .to_string(),
+            ));
         }
         let step = engine::Step {
             rootfs: process.rootfs,

@@ -6,6 +6,7 @@ use super::values::{signed, word};
 use crate::Api;
 use crate::protocol::{ApiError, Result};
 use api::convert;
+use api::message;
 use api::proto::{
     DaemonInfo, GetCaRequest, GetInfoRequest, GetStatusRequest, InspectClusterRequest,
 };
@@ -101,7 +102,9 @@ pub(crate) async fn info(api: &Api) -> SwarmInfo {
             Ok(Ok(())) => {}
             Ok(Err(error)) => info.error = Some(error.message),
             Err(_) => {
-                info.error = Some("the managers don't respond; see `clusterctl status`".into())
+                info.error = Some(
+                    message!("the managers don't respond"; "see {command}" => status()).to_string(),
+                )
             }
         }
     }

@@ -25,11 +25,11 @@ pub(super) fn out_of_sequence() -> ApiError {
 
 /// Converts a manager's refusal. With the code `code`, Docker's words replace the text before its cure.
 pub(super) fn reworded(status: Status, code: Code, words: impl Display) -> ApiError {
-    let is_match = status.code() == code;
+    let problem = (status.code() == code).then(|| rpc::messages::of_status(&status));
     let mut error = ApiError::from(status);
-    if is_match {
-        let cure = error.message.split_once("; ").map(|(_, cure)| cure);
-        error.message = cure.map_or_else(|| words.to_string(), |cure| format!("{words}; {cure}"));
+    if let Some(problem) = problem {
+        let cure = api::text::facts(&problem).into_iter().skip(1);
+        error.message = cure.fold(words.to_string(), |text, part| format!("{text}; {part}"));
     }
     error
 }
@@ -50,7 +50,7 @@ pub(super) async fn check_level(api: &crate::Api, setting: Option<&str>) -> Resu
         .await?;
     match status.get_ref().level < api::model::LEVEL_0_2 {
         true => Err(ApiError::invalid(format!(
-            "{setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
+            "{setting}: a manager runs an earlier version; upgrade clusterd on all managers first"
         ))),
         false => Ok(()),
     }

@@ -11,6 +11,7 @@ use api::proto::{
     ListNetworksRequest, ListServicesRequest, PutServiceRequest, RemoveServiceRequest,
     RemoveStackRequest, RollbackServiceRequest, ServiceRow,
 };
+use api::wire::Marked;
 use docker_types::models::{
     ServiceCreateResponse, ServiceJobStatus, ServiceServiceStatus, ServiceUpdateResponse,
     ServiceUpdateStatus, ServiceUpdateStatusStateEnum as ShownState,
@@ -174,7 +175,7 @@ fn update_status(service: &Service) -> Option<ServiceUpdateStatus> {
         state: Some(state),
         started_at: Some(time::format_ms(update.started_at.0)),
         completed_at: has_ended.then(|| time::format_ms(update.ended_at.0)),
-        message: nonzero(update.message.clone()).or_else(|| Some(summary.into())),
+        message: nonzero(update.message.to_string()).or_else(|| Some(summary.into())),
     })
 }
 
@@ -231,7 +232,7 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
                 .control()
                 .rollback_service(RollbackServiceRequest { service })
                 .await?;
-            warnings = remarks::read(reply.metadata());
+            warnings = remarks::read(reply.metadata()).wire_text();
         }
         None | Some("none") => {
             let networks = networks_for(api, &mut body).await?;
@@ -287,7 +288,7 @@ async fn put(
             Err(refusals::reworded(status, Code::AlreadyExists, words))
         }
         Ok(reply) => {
-            warnings.splice(..0, remarks::read(reply.metadata()));
+            warnings.splice(..0, remarks::read(reply.metadata()).wire_text());
             decode(Some(reply.into_inner()))
         }
     }

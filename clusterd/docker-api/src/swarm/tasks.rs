@@ -177,7 +177,7 @@ fn status(task: &Task, service: &Service) -> TaskStatus {
         .ports
         .iter()
         .filter(|port| task.is_running() && service.spec.ports.contains(port));
-    let (message, err) = match nonzero(status.message.clone()) {
+    let (message, err) = match nonzero(status.message.to_string()) {
         text if is_error => (None, text),
         text => (text, None),
     };

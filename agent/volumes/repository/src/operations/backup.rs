@@ -82,7 +82,7 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     file.id = Id::default().into();
     let content = session.cipher.seal_file(&file);
     file.id = session.backend.save(FileType::Snapshot, content)?.into();
-    let warning = || lost("this snapshot is complete, but older ones may not be").message;
+    let warning = || lost("this snapshot is complete, but older ones may not be");
     Ok(Saved {
         snapshot: describe(&file),
         files_read: summary.files_new + summary.files_changed,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{CONFIG, Store, Stored};
-use crate::error::{Error, ErrorKind, FREE_SPACE, Result};
+use crate::error::{Error, ErrorKind, Remedy, Result};
 
 const DRAFTS: &str = "tmp";
 /// A draft that is both younger and smaller may be the lock of a running process.
@@ -31,9 +31,7 @@ impl Folder {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
                 (ErrorKind::Denied, "make the folder writable for root")
             }
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                (ErrorKind::Storage, FREE_SPACE)
-            }
+
             _ => (ErrorKind::Storage, ""),
         };
         let path = path.strip_prefix(&self.root).unwrap_or(path);
@@ -43,10 +41,15 @@ impl Folder {
         } else {
             format!("; {cure}")
         };
+        let is_full = matches!(
+            error.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        );
         kind.error(match path.as_os_str().is_empty() {
             true => format!("can't {verb} the repository's folder {root}: {error}{cure}"),
             false => format!("can't {verb} {path:?} in the repository {root}: {error}{cure}"),
         })
+        .with(is_full.then_some(Remedy::FreeSpace))
     }
 
     /// Fails if the repository has vanished.

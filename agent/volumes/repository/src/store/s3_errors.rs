@@ -6,7 +6,7 @@ use std::error::Error as StdError;
 
 use object_store::client::HttpError;
 
-use crate::error::{Error, ErrorKind, FREE_SPACE};
+use crate::error::{Error, ErrorKind, Remedy};
 use crate::location::Bucket;
 
 #[derive(Debug, thiserror::Error)]
@@ -86,10 +86,10 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
                 "{endpoint} denies access ({answer}): the keys must allow listing, reading, writing and deleting in the bucket {name}"
             ),
         ),
-        (507, _) => (
-            ErrorKind::Storage,
-            format!("{endpoint} is full ({answer}): {FREE_SPACE}"),
-        ),
+        (507, _) => {
+            let full = ErrorKind::Storage.error(format!("{endpoint} is full ({answer}):"));
+            return Failure::Permanent(full.with(Some(Remedy::FreeSpace)));
+        }
         _ => (
             ErrorKind::Storage,
             format!(

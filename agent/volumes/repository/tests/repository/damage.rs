@@ -82,13 +82,13 @@ fn a_backup_after_a_loss_is_complete() -> Result<()> {
         }
         lose(&save(&fixture)?)?;
         let saved = fixture.run(fixture.backup())?;
-        assert!(saved.warnings[0].contains("has lost data"));
+        assert!(saved.warnings[0].message.contains("has lost data"));
         let restored = fixture.restore(&saved.snapshot.id, "/volumes/db")?;
         assert_eq!(describe(&restored)?, describe(&fixture.source)?);
         assert_eq!(fixture.run(fixture.backup())?.files_read, 0);
         // The new backup has healed the old snapshot too.
         assert_eq!(cure(&fixture)?, [""; 0]);
-        assert_eq!(fixture.run(fixture.backup())?.warnings, [""; 0]);
+        assert_eq!(fixture.run(fixture.backup())?.warnings, []);
     }
     Ok(())
 }

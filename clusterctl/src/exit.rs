@@ -5,18 +5,23 @@
 
 use crate::screen;
 use api::findings::{cure_lines, sentence};
-use api::model::{Advice, Cure};
+use api::model::{Cure, Message};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
 /// Error of a command that Ctrl-C ended, with the text to print.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Interrupted(pub String);
+pub struct Interrupted(pub Message);
+
+/// Errors of a command that has gone on after the first one.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", Vec::from_iter(.0.iter().map(one_line)).join("\nclusterctl: "))]
+pub struct Several(pub Vec<anyhow::Error>);
 
 /// Error with the one command to run next. Its facts may have the output of programs, so none is read as a cure.
 #[derive(Debug, thiserror::Error)]
-#[error("{}; {}", facts.join("; "), Advice::from(cure.clone()).text)]
+#[error("{}; {}", facts.join("; "), Message::from(cure.clone()))]
 pub struct Failure {
     /// At least one, the most important first.
     pub facts: Vec<String>,
@@ -33,12 +38,14 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
         return ExitCode::SUCCESS;
     }
-    let mut text = one_line(error);
+    let mut text = message(error);
     if is_result_unknown(error) {
-        text += "; the connection to clusterd was lost, so a change may or may not have been made: check before you repeat it";
+        let lost = "the connection to clusterd was lost, so a change may or may not have been made: check before you repeat it";
+        text = text.joined("; ", lost);
     }
+    let several = error.downcast_ref::<Several>().map_or(&[][..], |it| &it.0);
     match error.downcast_ref::<Failure>() {
-        _ if !std::io::stderr().is_terminal() => screen::remark(format_args!("clusterctl: {text}")),
+        _ if !std::io::stderr().is_terminal() => screen::error(&text),
         Some(failure @ Failure { facts, cure }) => {
             let context = text.strip_suffix(&failure.to_string()).unwrap_or_default();
             let mut lines = vec![format!("error: {context}{}", facts[0])];
@@ -50,12 +57,21 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
             lines.extend(cure_lines(std::slice::from_ref(cure)));
             screen::print(screen::render(&lines, true));
         }
-        None => text
-            .split("\nclusterctl: ")
-            .for_each(|it| screen::remark(format_args!("error: {it}"))),
+        None => match several {
+            [] => screen::error(&text),
+            [first, others @ ..] => {
+                let context = text.find(&one_line(first)).map_or("", |at| &text[..at]);
+                screen::error(&message(first).after(context));
+                others.iter().for_each(|it| screen::error(&message(it)));
+            }
+        },
     }
     screen::flush();
-    if error.downcast_ref::<Interrupted>().is_some() {
+    if several
+        .iter()
+        .chain([error])
+        .any(|it| it.is::<Interrupted>())
+    {
         ExitCode::from(130)
     } else {
         error
@@ -66,22 +82,36 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
 
 /// Formats an error and all its causes as one line, without repeated parts.
 pub fn one_line(error: &anyhow::Error) -> String {
-    let mut text = String::new();
+    message(error).to_string()
+}
+
+/// Does the same as [`one_line`], and keeps the cures.
+pub fn message(error: &anyhow::Error) -> Message {
+    // anyhow gives the type of a context only for the error as a whole.
+    let typed = [
+        error.downcast_ref(),
+        error.downcast_ref().map(|Interrupted(it)| it),
+    ];
+    let mut all = Message::default();
     for cause in error.chain() {
+        let text = cause.to_string();
         let part = match cause.downcast_ref::<tonic::Status>() {
-            Some(status) if status.message().is_empty() => status.code().to_string(),
-            Some(status) => status.message().to_owned(),
-            None => cause.to_string(),
+            Some(status) if status.message().is_empty() => status.code().to_string().into(),
+            Some(status) => rpc::messages::of_status(status),
+            None if cause.is::<crate::engine::Refusal>() => api::earlier::read(&text),
+            None => {
+                let own = typed.into_iter().flatten().chain(cause.downcast_ref());
+                own.into_iter()
+                    .find(|it: &&Message| **it == text.as_str())
+                    .cloned()
+                    .unwrap_or(text.into())
+            }
         };
-        if part.is_empty() || text.contains(&part) {
-            continue;
+        if !all.contains(part.as_str()) {
+            all = all.joined(": ", part);
         }
-        if !text.is_empty() {
-            text.push_str(": ");
-        }
-        text.push_str(&part);
     }
-    text
+    all
 }
 
 /// Returns true if a call has ended without an answer, after it may have been sent. An answer of clusterd has no source.

@@ -3,6 +3,8 @@
 use crate::exit::Interrupted;
 use crate::progress::Progress;
 use anyhow::Result;
+use api::message;
+use api::model::Message;
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
@@ -46,12 +48,12 @@ pub async fn until_with<T>(
 
 /// Runs `work` until Ctrl-C. `consequence` tells the user what becomes of it then.
 pub async fn interruptible<T>(
-    consequence: &str,
+    consequence: impl Into<Message>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     tokio::select! {
         result = work => result,
-        _ = tokio::signal::ctrl_c() => Err(Interrupted(format!("interrupted; {consequence}")).into()),
+        _ = tokio::signal::ctrl_c() => Err(Interrupted(message!("interrupted").and(consequence)).into()),
     }
 }
 
@@ -62,7 +64,7 @@ pub async fn or_undo<T>(
 ) -> Result<T> {
     match result {
         Err(error) if error.is::<Interrupted>() => {
-            Err(Interrupted(format!("interrupted. {}", undo.await?)).into())
+            Err(Interrupted(message!("interrupted. {}", undo.await?)).into())
         }
         result => result,
     }

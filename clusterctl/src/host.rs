@@ -2,6 +2,8 @@
 
 use crate::ssh;
 use anyhow::{Context, Result, anyhow};
+use api::message;
+use api::model::Message;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -45,13 +47,34 @@ impl Host {
     }
 }
 
+/// Returns true if this machine has clusterd, beside this program or where it is installed.
+pub fn has_daemon() -> bool {
+    let beside = std::env::current_exe().map(|own| own.with_file_name("clusterd"));
+    let installed = ["/usr/bin/clusterd", "/usr/local/bin/clusterd"].map(Into::into);
+    beside
+        .into_iter()
+        .chain(installed)
+        .any(|path| path.is_file())
+}
+
 fn unreachable_text(path: &Path, error: &std::io::Error) -> anyhow::Error {
     let shown = path.display();
     match error.kind() {
-        ErrorKind::NotFound | ErrorKind::ConnectionRefused => anyhow!(
-            "can't connect to clusterd at {shown}: it is not running; start it with `systemctl start clusterd` \
-             (or run `clusterd` as root), or set CLUSTERCTL_HOST to its socket"
-        ),
+        ErrorKind::NotFound if !has_daemon() => {
+            let cures = api::findings::cures::start_daemon(false)
+                .into_iter()
+                .map(Message::from);
+            anyhow!(
+                message!(
+                    "can't connect to clusterd at {shown}: it is not installed on this machine"
+                )
+                .and(Message::all(cures))
+            )
+        }
+        ErrorKind::NotFound | ErrorKind::ConnectionRefused => anyhow!(message!(
+            "can't connect to clusterd at {shown}: it is not running";
+            "start it with {command} (or run `clusterd` as root), or set CLUSTERCTL_HOST to its socket" => daemon_start()
+        )),
         ErrorKind::PermissionDenied => {
             let has_group = matches!(nix::unistd::Group::from_name("clusterd"), Ok(Some(_)));
             let first = match has_group {

@@ -1,6 +1,7 @@
 //! Progress on stderr: a spinner on a terminal, one line per change elsewhere.
 
 use crate::screen::{self, BOARD};
+use api::model::Message;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -75,7 +76,7 @@ impl Progress {
     }
 
     /// Prints a line that stays on the terminal.
-    pub fn print(&self, text: &str) {
+    pub fn print(&self, text: impl Into<Message>) {
         if !self.is_quiet {
             screen::remark(text);
         }

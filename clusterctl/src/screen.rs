@@ -2,9 +2,9 @@
 //!
 //! A pipe gets each as one line. A terminal gets one fact on a line, within its width, and each command on a line of its own.
 
-use api::findings::{COMMAND_INDENT, cure_lines};
-use api::model::Cure;
-use api::text::{clauses, few, shell_word};
+use api::findings::{COMMAND_INDENT, cure_lines, sentence};
+use api::model::{Message, Severity};
+use api::text::{facts, few, shell_word};
 use clap::Parser;
 use clap::error::ErrorKind::{DisplayHelpOnMissingArgumentOrSubcommand, MissingRequiredArgument};
 use indicatif::MultiProgress;
@@ -107,42 +107,58 @@ fn write(text: impl std::fmt::Display) {
     BOARD.suspend(|| drop(writeln!(stderr().lock(), "{text}")));
 }
 
-/// Prints a remark on stderr. One that begins with `Warning:` or `error:` may have cures. Of many that are alike, a terminal
-/// gets two, and the objects of the others.
-pub fn remark(text: impl std::fmt::Display) {
-    let text = text.to_string();
+/// Prints a remark on stderr. Of many that are alike, a terminal gets two, and the objects of the others.
+pub fn remark(remark: impl Into<Message>) {
+    let remark = remark.into();
+    let text = remark.to_string();
+    show(&text, || match remark.is_warning() {
+        true => divide(Severity::Warning.label(), &remark),
+        false => Vec::from_iter(text.lines().map(Into::into)),
+    });
+}
+
+/// Prints a warning of this program itself, which a pipe gets with a label in small letters.
+pub fn warn(warning: impl Into<Message>) {
+    let warning = warning.into();
+    show(&format!("warning: {warning}"), || {
+        divide(Severity::Warning.label(), &warning)
+    });
+}
+
+/// Prints an error.
+pub fn error(error: &Message) {
+    show(&format!("clusterctl: {error}"), || divide("error:", error));
+}
+
+fn show(text: &str, lines: impl Fn() -> Vec<String>) {
     if !stderr().is_terminal() {
-        return write(addressed(&text, "`"));
+        return write(addressed(text, "`"));
     }
     let mut run = RUN.lock().unwrap_or_else(PoisonError::into_inner);
-    match run.object_of(&text).filter(|_| !is_verbose()) {
+    match run.object_of(text).filter(|_| !is_verbose()) {
         Some(object) => {
             run.others.push(object);
             if run.others.len() == 1 {
-                write(render(&divide(&text), true));
+                write(render(&lines(), true));
             }
         }
         None => {
             drop(run);
-            print(render(&divide(&text), true));
-            RUN.lock().unwrap_or_else(PoisonError::into_inner).first = text;
+            print(render(&lines(), true));
+            RUN.lock().unwrap_or_else(PoisonError::into_inner).first = text.into();
         }
     }
 }
 
-/// Returns the lines of a remark: its first clause, and then the others with their commands.
-fn divide(text: &str) -> Vec<String> {
-    let text = text
-        .strip_prefix("warning:")
-        .map_or(text.into(), |rest| format!("Warning:{rest}"));
-    let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
-    let has_label = COLOURS.iter().any(|it| first.starts_with(it.0));
-    let cause = clauses(first, "; ")
-        .first()
-        .copied()
-        .filter(|_| has_label)
-        .unwrap_or(first);
-    let mut cures = Cure::all_in(first[cause.len()..].trim_start_matches("; "));
+/// Returns the lines of a problem: its facts, the first after the label, and then its cures with their commands.
+fn divide(label: &str, problem: &Message) -> Vec<String> {
+    let facts = facts(problem.cause().lines().next().unwrap_or_default());
+    let first = format!("{label} {}", facts.first().unwrap_or(&""));
+    let further = facts
+        .iter()
+        .skip(1)
+        .map(|it| format!("  {}", sentence(it, '.')));
+    let mut cures = problem.cures();
     // A sentence may name a command without its arguments. What stands on a line of its own has to work.
     for cure in cures
         .iter_mut()
@@ -158,8 +174,12 @@ fn divide(text: &str) -> Vec<String> {
             cure.command += " --help";
         }
     }
-    let lines = std::iter::once(cause.to_owned()).chain(cure_lines(&cures));
-    lines.chain(rest.lines().map(Into::into)).collect()
+    let lines = std::iter::once(first)
+        .chain(further)
+        .chain(cure_lines(&cures));
+    lines
+        .chain(problem.lines().skip(1).map(Into::into))
+        .collect()
 }
 
 /// Joins lines. For a terminal, it wraps and colours them.
@@ -244,7 +264,8 @@ mod tests {
     fn an_error_has_one_fact_on_a_line_and_its_command_on_another() {
         assert_eq!(
             divide(
-                "error: no stack \"a; b\"; nothing was changed; deploy one with `clusterctl deploy`"
+                "error:",
+                &api::message!("no stack \"a; b\"; nothing was changed"; "deploy one with {command}" => deploy())
             ),
             [
                 "error: no stack \"a; b\"",
@@ -253,10 +274,15 @@ mod tests {
                 "    clusterctl deploy"
             ]
         );
-        assert_eq!(divide("warning: a\n  b; c"), ["Warning: a", "  b; c"]);
-        assert_eq!(divide("a; b"), ["a; b"]);
         assert_eq!(
-            divide("error: a; use `clusterctl stack rm`")[2],
+            divide("Warning:", &"a\n  b; c".into()),
+            ["Warning: a", "  b; c"]
+        );
+        assert_eq!(
+            divide(
+                "error:",
+                &api::message!("a"; "use {command}" => any_stack_rm())
+            )[2],
             "    clusterctl stack rm --help"
         );
     }

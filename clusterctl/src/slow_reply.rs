@@ -33,20 +33,17 @@ impl Service<Request<Body>> for NoticeChannel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let print = |text: &str| screen::remark(text);
         let is_patient = self.is_patient;
         let call = notify_after(NOTICE_AFTER, self.channel.call(request), move || {
             static PRINTED: AtomicBool = AtomicBool::new(false);
             if !is_patient && !PRINTED.swap(true, Ordering::Relaxed) {
-                print("waiting for a reply from a manager; press Ctrl-C to stop waiting");
+                screen::remark("waiting for a reply from a manager; press Ctrl-C to stop waiting");
             }
         });
         Box::pin(async move {
             let response = call.await?;
             let headers = MetadataMap::from_headers(response.headers().clone());
-            rpc::remarks::read(&headers)
-                .iter()
-                .for_each(|line| print(line));
+            rpc::remarks::read(&headers).iter().for_each(screen::remark);
             Ok(response)
         })
     }

@@ -27,7 +27,7 @@ volumes: {db: {x-standby: {every: 1h}}}";
 const BACKED_UP: &str = "services:
   db: {<<: *idle, volumes: ['db:/data'], environment: [V=$V], deploy: {update_config: {monitor: 1s}}}
 volumes: {db: {x-backup: {to: spare, schedule: '0 3 1 1 *', before_release: true}}}";
-const TOO_EARLY: &str = "a manager runs an earlier release";
+const TOO_EARLY: &str = "a manager runs an earlier version";
 
 fn upgrade(node: Shell<'_>) -> Result<()> {
     node.0.stop()?;

@@ -6,6 +6,7 @@ use crate::output::{self, Format, FormatArg};
 use crate::screen;
 use anyhow::{Context, Result, bail};
 use api::convert;
+use api::message;
 use api::model::NodeState;
 use api::proto::{self, CaStatus, GetCaRequest, RotateCaRequest};
 use serde::Serialize;
@@ -244,11 +245,12 @@ async fn rotate(client: &Client, own: &OwnCa, detach: bool) -> Result<()> {
             last_change = (ca.nodes_left.len(), Instant::now());
         }
         if last_change.1.elapsed() >= PROGRESS_TIMEOUT {
-            bail!(
-                "the CA rotation is not finished: {}; it continues when these nodes are back, or removed with \
-                 `clusterctl node rm`; see `clusterctl ca show` for its progress",
-                ca.progress()
-            );
+            bail!(message!(
+                "the CA rotation is not finished: {}", ca.progress();
+                "it continues when these nodes are back,";
+                "or removed with {command}" => any_node_rm(false);
+                "see {command} for its progress" => ca_show()
+            ));
         }
         Ok(None)
     })

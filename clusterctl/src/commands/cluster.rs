@@ -202,7 +202,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             };
             let reply = client.control().update_cluster(request).await?.into_inner();
             output::line("Cluster updated.")?;
-            reply.notes.iter().for_each(remark);
+            reply.remarks().iter().for_each(remark);
             match reply.unlock_key.as_str() {
                 "" if was_locked => output::line(super::unlock_key::KEEP_OLD),
                 "" => Ok(()),

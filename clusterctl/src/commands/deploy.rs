@@ -15,6 +15,7 @@ use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::screen;
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::{DEPLOY_BUILD_LABEL, ReleaseResult};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseRow,
@@ -133,10 +134,10 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
                     .iter()
                     .any(|it| it.path.contains(".env_file") && it.cure.is_some()) =>
         {
-            bail!(
-                "{}. For a file that Git ignores, write env_file: .env, and store its variables with `clusterctl stack link {name} --env-file FILE`",
-                check::error_text(&errors, "; nothing was deployed")
-            )
+            bail!(message!(
+                "{}.", check::error_text(&errors, "; nothing was deployed");
+                "For a file that Git ignores, write env_file: .env, and store its variables with {command}" => stack_env_file(&name)
+            ))
         }
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
@@ -146,7 +147,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     };
     for warning in warnings {
         checkout.map(|it| it.refuse(&warning)).transpose()?;
-        notices.print(&format!("warning: {warning}"));
+        notices.warn(&warning.to_string());
     }
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
@@ -177,7 +178,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
                 "The plan uses the existing images: those with build: may change in the deploy.",
             );
         }
-        for note in project.notes.iter().chain(&planned.notes) {
+        for note in project.notes.iter().chain(&planned.remarks()) {
             screen::remark(note);
         }
         return plan::show(&planned.changes, args.format.unwrap_or_default());

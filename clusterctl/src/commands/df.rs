@@ -7,6 +7,7 @@ use crate::screen::remark;
 use anyhow::{Result, anyhow, ensure};
 use api::model::{DiskUse, DiskUser};
 use api::proto::{DiskReport, DiskUsage, MeasureDisksRequest};
+use api::{message, warning};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -67,7 +68,10 @@ pub async fn measure(client: &Client, node: String) -> Result<Vec<DiskReport>> {
         loop {
             let reply = client.control().measure_disks(request.clone()).await;
             let nodes = reply.map_err(|status| match status.code() {
-                Code::Unimplemented => anyhow!("this node or the leader runs an earlier release, which can't measure disks; upgrade them: `clusterctl machine upgrade`"),
+                Code::Unimplemented => anyhow!(message!(
+                    "this node or the leader runs an earlier version, which can't measure disks";
+                    "upgrade them: {command}" => machine_upgrade()
+                )),
                 _ => status.into(),
             })?.into_inner().nodes;
             request.restart = false;
@@ -111,22 +115,22 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         print_largest(&rows)?;
     }
     for row in rows.iter().filter(|it| it.usage.inodes_percent >= 90) {
-        remark(format_args!(
-            "Warning: the disk of node {} has {} % of the files that it can hold (inodes); to find them, log in to it: `sudo du -x --inodes -d5 / | sort -n | tail -20`",
-            row.node, row.usage.inodes_percent
+        remark(warning!(
+            "the disk of node {} has {} % of the files that it can hold (inodes)", row.node, row.usage.inodes_percent;
+            "to find them, log in to it: {command}" => count_files().sudo()
         ));
     }
     for report in reports.iter().filter(|it| it.usage.is_none()) {
         let reason = Some(report.trouble.as_str()).filter(|it| !it.is_empty());
-        remark(format_args!(
-            "Warning: node {} was not measured: {}",
+        remark(warning!(
+            "node {} was not measured: {}",
             report.node,
             reason.unwrap_or("its disk can't be read")
         ));
     }
     ensure!(
         !rows.is_empty(),
-        "no disk was measured; see `clusterctl status`"
+        message!("no disk was measured"; "see {command}" => status())
     );
     Ok(())
 }

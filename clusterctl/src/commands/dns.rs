@@ -6,6 +6,7 @@ use crate::output::{self, Format, FormatArg};
 use anyhow::Result;
 use api::model::DnsProvider;
 use api::proto::{self, AddDnsZoneRequest, DnsZoneName, DnsZoneRow, ListDnsZonesRequest};
+use api::warning;
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -150,12 +151,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
             row.problem
                 .iter()
-                .for_each(|text| crate::screen::remark(format_args!("Warning: {text}")));
+                .for_each(|text| crate::screen::remark(warning!("{text}")));
             output::line(format!("The cluster can change the zone {}.", row.zone))?;
             match output::join(&row.names).as_str() {
                 "" => Ok(()),
                 names => output::line(format!(
-                    "The records of {names} follow the nodes; `clusterctl dns ls` shows the addresses."
+                    "The records of {names} follow the nodes; {} shows the addresses.",
+                    api::model::Command::dns_ls()
                 )),
             }
         }

@@ -7,8 +7,9 @@ use crate::contexts::Target;
 use crate::host::Host;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::Result;
-use api::model::{Diagnosis, Finding, FindingKind, Severity, Subject};
+use api::model::{Command, Diagnosis, Finding, FindingKind, Severity, Subject};
 use api::proto::{DaemonInfo, DiagnoseRequest, GetInfoRequest};
+use api::{advice, message};
 use tonic::{Code, Status};
 
 /// A terminal gets notes until there are this many problems.
@@ -60,22 +61,25 @@ pub async fn diagnose(client: &Client) -> Result<Diagnosis> {
     let (reason, cure) = if info.cluster_id.is_empty() {
         (
             "this machine belongs to no cluster".to_owned(),
-            "run `clusterctl init` or `clusterctl join`, then repeat this command",
+            advice!("run {command} or {command}, then repeat this command" => init(), any_join()),
         )
     } else if info.locked {
         (
             "this manager is locked".into(),
-            "unlock it, or run this command on another manager",
+            advice!("unlock it, or run this command on another manager"),
         )
     } else if info.role != "manager" {
         (
             "this node is a worker".into(),
-            "run this command on a manager",
+            advice!("run this command on a manager"),
         )
     } else {
         match of_cluster(client).await {
             Ok(diagnosis) => return Ok(diagnosis),
-            Err(status) => (first_line(&status), "run this command on another manager"),
+            Err(status) => (
+                first_line(&status),
+                advice!("run this command on another manager"),
+            ),
         }
     };
     let mut diagnosis = of_machine(client, &info).await?;
@@ -101,8 +105,7 @@ async fn of_cluster(client: &Client) -> Result<Diagnosis, Status> {
     let is_lost_quorum =
         |found: &Finding| (found.severity, found.kind) == (Severity::Fault, FindingKind::Quorum);
     if refusal.code() != Code::Unimplemented && !diagnosis.findings.iter().any(is_lost_quorum) {
-        let cure =
-            "repeat this command; if this persists, see `journalctl -u clusterd` on the managers";
+        let cure = advice!("repeat this command"; "if this persists, see {command} on the managers" => daemon_log());
         let found = Subject::cluster().finding(
             Severity::Fault,
             FindingKind::Quorum,
@@ -117,11 +120,11 @@ async fn of_cluster(client: &Client) -> Result<Diagnosis, Status> {
 async fn of_machine(client: &Client, info: &DaemonInfo) -> Result<Diagnosis> {
     match client.daemon().diagnose(DiagnoseRequest {}).await {
         Ok(reply) => Ok(reply.into_inner().try_into()?),
-        Err(status) if status.code() == Code::Unimplemented => anyhow::bail!(
-            "clusterd {} on {} is too old for this command; upgrade it, or see `clusterctl status`",
-            info.version,
-            info.hostname
-        ),
+        Err(status) if status.code() == Code::Unimplemented => anyhow::bail!(message!(
+            "clusterd {} on {} is too old for this command", info.version, info.hostname;
+            "upgrade it,";
+            "or see {command}" => status()
+        )),
         Err(status) => Err(status.into()),
     }
 }
@@ -156,8 +159,9 @@ pub fn render(diagnosis: &Diagnosis) -> Vec<String> {
         lines.extend([
             String::new(),
             format!(
-                "For {more} more {}: `clusterctl doctor --verbose`",
-                plural(more, "note", "notes")
+                "For {more} more {}: {}",
+                plural(more, "note", "notes"),
+                Command::doctor_verbose()
             ),
         ]);
     }

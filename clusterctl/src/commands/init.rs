@@ -6,6 +6,7 @@ use super::recovery;
 use crate::client::Client;
 use crate::output;
 use anyhow::Result;
+use api::model::Command;
 use api::proto::{ForceNewClusterRequest, InitRequest};
 use std::time::Duration;
 
@@ -99,17 +100,19 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let node = api::convert::node_id(&made.node_id)?;
     output::line(format!(
         "Cluster created: this machine (node {node}) is its first manager.\n\nTo add a worker, run on another machine:\n\n    \
-         clusterctl join --token {} {}\n\nTo add a manager, run `clusterctl join-token manager` here and follow the instructions.",
-        made.worker_token, made.addr
+         clusterctl join --token {} {}\n\nTo add a manager, run {} here and follow the instructions.",
+        made.worker_token,
+        made.addr,
+        Command::join_manager_token()
     ))?;
     if !made.local_addr.is_empty() {
         output::line(format!("\n{}", super::join::nat_notice(&made.local_addr)))?;
     }
     if args.workers == Workers::Open {
-        output::line(
-            "\nWorkers may read all services and enter other nodes' unprivileged tasks; \
-             `clusterctl cluster update --workers strict` limits each to its own.",
-        )?;
+        output::line(format!(
+            "\nWorkers may read all services and enter other nodes' unprivileged tasks; {} limits each to its own.",
+            Command::set_strict_workers()
+        ))?;
     }
     match made.unlock_key.as_str() {
         "" => Ok(()),

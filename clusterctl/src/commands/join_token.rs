@@ -62,7 +62,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         return output::line(token);
     }
     let addr = &tokens.addr;
-    let command = format!("clusterctl join --token {token} {addr}");
+    let command = api::model::Command::join(&token, addr).line().to_owned();
     if args.format.format == Format::Json {
         let shown = JoinCommand {
             role,

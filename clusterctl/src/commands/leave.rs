@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use api::proto::{
     GetInfoRequest, LeaveRequest, ListRepositoriesRequest, ListVolumesRequest, RepositoryRow,
 };
+use api::warning;
 use std::time::Duration;
 
 /// Time after which the progress message appears: a refusal comes faster.
@@ -53,12 +54,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if let Ok(Ok(volumes)) = volumes
         && !volumes.is_empty()
     {
-        progress.print(&format!("Warning: services use the volumes {}, which stay on this machine; see `clusterctl status` on a manager", output::join(volumes)));
+        progress.print(warning!(
+            "services use the volumes {}, which stay on this machine", output::join(volumes);
+            "see {command} on a manager" => status()
+        ));
     }
     for row in repositories.into_iter().flatten().flatten() {
-        progress.print(&format!(
-            "Warning: repository {} with all its snapshots stays in {} on this machine; see `clusterctl status` on a manager",
-            row.name, row.location
+        progress.print(warning!(
+            "repository {} with all its snapshots stays in {} on this machine", row.name, row.location;
+            "see {command} on a manager" => status()
         ));
     }
     if left.problems.is_empty() {

@@ -9,7 +9,7 @@ pub async fn require(client: &Client, level: u32, feature: &str) -> Result<()> {
     let status = client.control().get_status(GetStatusRequest {}).await?;
     ensure!(
         status.get_ref().level >= level,
-        "{feature}: a manager runs an earlier release; upgrade clusterd on all managers first"
+        "{feature}: a manager runs an earlier version; upgrade clusterd on all managers first"
     );
     Ok(())
 }

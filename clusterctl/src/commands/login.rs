@@ -67,8 +67,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .await?;
     file.store(registry, &username, &password)?;
     if file.helper(registry).is_none() {
-        screen::remark(format_args!(
-            "warning: the password is stored unencrypted in {}; a credential helper avoids that",
+        screen::warn(format!(
+            "the password is stored unencrypted in {}; a credential helper avoids that",
             file.path.display()
         ));
     }

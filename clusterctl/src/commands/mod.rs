@@ -53,7 +53,7 @@ pub mod wait;
 
 use crate::cli::{Cli, Command};
 use crate::contexts::{self, Reach};
-use crate::exit::{self, Interrupted};
+use crate::exit::{self};
 use anyhow::Result;
 
 /// Collects the errors of a command with several arguments, which continues after a failure.
@@ -74,14 +74,7 @@ impl Errors {
         match self.0.len() {
             0 => Ok(()),
             1 => Err(self.0.remove(0)),
-            _ => {
-                let texts: Vec<String> = self.0.iter().map(exit::one_line).collect();
-                let text = texts.join("\nclusterctl: ");
-                match self.0.iter().any(|error| error.is::<Interrupted>()) {
-                    true => Err(Interrupted(text).into()),
-                    false => Err(anyhow::anyhow!(text)),
-                }
-            }
+            _ => Err(exit::Several(self.0).into()),
         }
     }
 }

@@ -207,8 +207,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     force,
                 };
                 let removed = client.control().remove_node(request).await;
-                for note in removed.iter().flat_map(|reply| &reply.get_ref().notes) {
-                    screen::remark(format_args!("Warning: {note}"));
+                for note in removed.iter().flat_map(|reply| reply.get_ref().remarks()) {
+                    screen::remark(note.into_warning());
                 }
                 errors.add(removed.map_err(Into::into).and_then(|_| output::line(node)));
             }

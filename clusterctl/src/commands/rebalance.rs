@@ -7,6 +7,7 @@ use crate::follow;
 use crate::output::{self, Format, FormatArg, few, plural};
 use crate::screen;
 use anyhow::{Result, bail};
+use api::message;
 use api::model::Reason;
 use api::proto::{ListServicesRequest, RebalanceRequest};
 use serde::Serialize;
@@ -109,8 +110,7 @@ async fn until_moved(client: &Client, names: BTreeSet<&str>) -> Result<()> {
                 .collect();
             if !failed.is_empty() {
                 bail!(
-                    "{}; `clusterctl service ps SERVICE` shows the tasks",
-                    failed.join("; ")
+                    message!("{}", failed.join("; "); "{command} shows the tasks" => service_ps("SERVICE"))
                 );
             }
             return Ok(Some(()));

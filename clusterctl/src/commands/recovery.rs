@@ -4,6 +4,7 @@ use crate::output;
 use crate::progress::Progress;
 use crate::time;
 use anyhow::{Context, Result};
+use api::model::Command;
 use api::proto::{RecoverDone, RecoverProgress};
 use tonic::Streaming;
 
@@ -50,34 +51,34 @@ fn text(done: &RecoverDone) -> Result<String> {
     if !done.known.is_empty() && !done.known.contains(&done.addr) {
         steps.push(format!(
             "Workers connect to managers at {}, but this machine has the address {}. If some workers don't reconnect, give this \
-             machine one of those addresses, or run `clusterctl leave --force` on each of them and join it again.",
-            output::join(&done.known),
-            done.addr
+             machine one of those addresses, or run {} on each of them and join it again.",
+            output::join(&done.known), done.addr, Command::leave_force()
         ));
     }
     if !done.dropped.is_empty() {
         steps.push(format!(
-            "The former managers ({}) are removed, and their tasks start on other nodes. If one of these machines comes back, \
-             run `clusterctl leave --force` on it and join it again.",
-            output::join(&done.dropped)
+            "The former managers ({}) are removed, and their tasks start on other nodes. If one of these machines comes back, run \
+             {} on it and join it again.",
+            output::join(&done.dropped), Command::leave_force()
         ));
     }
     if done.created_at > 0 {
         steps.push(
-            "Nodes that joined after the backup are not in the cluster: run `clusterctl leave --force` on them and join them again."
-                .into(),
+            format!(
+                "Nodes that joined after the backup are not in the cluster: run {} on them and join them again.", Command::leave_force()
+            ),
         );
     }
     if !done.kept.is_empty() {
         steps.push(format!(
-            "The workers ({}) keep their containers and reconnect to this manager. To check, run `clusterctl node ls`.",
-            output::join(&done.kept)
+            "The workers ({}) keep their containers and reconnect to this manager. To check, run {}.",
+            output::join(&done.kept), Command::node_ls()
         ));
     }
-    steps.push(
-        "Add managers until there are three: run `clusterctl join-token manager` and follow the instructions."
-            .into(),
-    );
+    steps.push(format!(
+        "Add managers until there are three: run {} and follow the instructions.",
+        Command::join_manager_token()
+    ));
     text.push_str("\nNext:\n");
     for (number, step) in (1..).zip(steps) {
         text.push_str(&format!("  {number}. {step}\n"));

@@ -11,6 +11,7 @@ use crate::output::{self, Format, FormatArg, plural};
 use crate::passphrase::{self, PassphraseArgs};
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
+use api::advice;
 use api::proto::{
     CheckRepositoryRequest, ListRepositoriesRequest, RemoveRepositoryRequest, RepositoryRow,
     RepositorySecrets, RepositorySettings,
@@ -263,7 +264,7 @@ async fn create(
     let mut control = client.uploads();
     // The cluster must not keep a generated key that the user has never seen.
     let created = async { Ok(control.create_repository(request).await?) };
-    let created = follow::interruptible("see `clusterctl repository ls`", created).await;
+    let created = follow::interruptible(advice!("see {command}" => repository_ls()), created).await;
     drop(progress);
     if generate_key && created.is_err() {
         let key = passphrase.as_str();

@@ -7,6 +7,7 @@ use crate::follow;
 use crate::output;
 use anyhow::{Result, bail};
 use api::convert;
+use api::message;
 use api::model::{NodeState, Role};
 use api::proto::{self, ListNodesRequest, SetNodeRoleRequest};
 use std::time::{Duration, Instant};
@@ -122,19 +123,21 @@ async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()>
         progress.show(&format!("{name}: {step}{also}"));
         if Instant::now() >= end {
             let cure = match (down, role) {
-                (true, Role::Manager) => format!(
-                    "the node is down: the change continues once clusterd runs there again; to cancel it, run `clusterctl node demote {name}`"
+                (true, Role::Manager) => message!(
+                    "the node is down: the change continues once clusterd runs there again";
+                    "to cancel it, run {command}" => node_demote(&name)
                 ),
-                (true, Role::Worker) => format!(
-                    "the node is down: the change continues once clusterd runs there again; if the node is lost for good, run `clusterctl node rm --force {name}`"
+                (true, Role::Worker) => message!(
+                    "the node is down: the change continues once clusterd runs there again";
+                    "if the node is lost for good, run {command}" => node_rm_force(&name)
                 ),
-                (false, _) => "the change continues: see `clusterctl node ls` for its progress and clusterd's log on the node for errors".into(),
+                (false, _) => message!(
+                    "the change continues:";
+                    "see {command} for its progress and clusterd's log on the node for errors" => node_ls()
+                ),
             };
-            bail!(
-                "node {name} is not a {} after {} s: {step}; {cure}",
-                role.as_str(),
-                TIMEOUT.as_secs()
-            );
+            let late = message!("node {name} is not a {} after {} s: {step}", role.as_str(), TIMEOUT.as_secs());
+            bail!(late.joined("; ", cure));
         }
         Ok(None)
     })

@@ -9,8 +9,10 @@ use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use crate::screen::remark;
 use anyhow::{Result, anyhow};
-use api::model::{NO_ROUTE_NODE_NOTE, ROUTE_CA_NOTE};
+use api::model::{Message, no_route_node_note, route_ca_note};
 use api::proto::{GetRouteCaRequest, ListRoutesRequest, RetryCertificateRequest};
+use api::warning;
+use api::wire::Marked;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use tonic::{Code, Status};
@@ -110,7 +112,8 @@ async fn retry(client: &Client, text: &str, force: bool, format: Format) -> Resu
         (Format::Json, _) => output::json(&Retried { host, certificate }),
         (Format::Table, Some(problem)) => output::line(format!("{host}: {problem}")),
         (Format::Table, None) => output::line(format!(
-            "The certificate of {host} is being ordered; `clusterctl route ls` shows the result."
+            "The certificate of {host} is being ordered; {} shows the result.",
+            api::model::Command::route_ls()
         )),
     }
 }
@@ -127,7 +130,7 @@ fn target(text: Option<String>) -> Result<String> {
 fn explained(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow!(
-            "routes: this node or the leader runs an earlier release; upgrade clusterd there first"
+            "routes: this node or the leader runs an earlier version; upgrade clusterd there first"
         ),
         _ => status.into(),
     }
@@ -147,13 +150,14 @@ pub(super) async fn announce(client: &Client, service: &str) {
     for row in reply.routes.iter().filter(|row| row.service == service) {
         remark(format_args!("Route: {}", row.url));
         if reply.nodes.is_empty() {
-            notes.insert(NO_ROUTE_NODE_NOTE.to_owned());
+            notes.insert(no_route_node_note());
         }
         match &row.certificate {
-            Some(it) if it.source == "cluster" => notes.insert(ROUTE_CA_NOTE.to_owned()),
-            Some(it) if !it.problem.is_empty() => {
-                notes.insert(format!("Warning: {}: {}", row.url, it.problem))
-            }
+            Some(it) if it.source == "cluster" => notes.insert(route_ca_note()),
+            Some(it) if !it.problem.is_empty() => notes.insert(warning!("{}", row.url).joined(
+                ": ",
+                Message::from_wire(it.problem.clone(), it.problem_marks.clone()),
+            )),
             _ => false,
         };
     }

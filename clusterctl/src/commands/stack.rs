@@ -12,6 +12,7 @@ use crate::client::Client;
 use crate::output::{self, FormatArg};
 use crate::screen;
 use anyhow::{Result, bail};
+use api::message;
 use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest, RemoveStackRequest};
 
 /// Manage stacks
@@ -208,7 +209,7 @@ async fn check_exists(client: &Client, stack: &str) -> Result<()> {
         true => Ok(()),
         false if names.is_empty() => {
             bail!(
-                "stack {stack:?} not found: the cluster has no stacks; deploy one with `clusterctl deploy`"
+                message!("stack {stack:?} not found: the cluster has no stacks"; "deploy one with {command}" => deploy())
             )
         }
         false => bail!(

@@ -10,8 +10,9 @@ use crate::output::{self, Format, FormatArg, short_id};
 use crate::screen;
 use crate::time::ago;
 use anyhow::Result;
-use api::model::{Finding, Severity};
+use api::model::{Command, Finding, Severity};
 use api::proto::{ClusterStatus, DaemonInfo, GetInfoRequest, GetStatusRequest};
+use api::{message, warning};
 use report::{Manager, Report};
 use tonic::Code;
 
@@ -47,17 +48,20 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
     if info.cluster_id.is_empty() {
         // Here and below, a closed output must not hide the failure.
         for warning in &info.warnings {
-            let _ = output::line(format!("Warning: {warning}"));
+            let _ = output::line(warning!("{warning}"));
         }
-        anyhow::bail!(
-            "this machine belongs to no cluster; create one with `clusterctl init` or join one with `clusterctl join`"
-        );
+        anyhow::bail!(message!(
+            "this machine belongs to no cluster";
+            "create one with {command} or join one with {command}" => init(), any_join()
+        ));
     }
     if info.locked {
         let _ = print_this_node(&info, ", locked");
-        anyhow::bail!(
-            "this manager is locked: run `clusterctl unlock` on it; its containers keep running, but it accepts no new tasks until then"
-        );
+        anyhow::bail!(message!(
+            "this manager is locked:";
+            "run {command} on it" => unlock();
+            "its containers keep running, but it accepts no new tasks until then"
+        ));
     }
     let format = args.format.format;
     let refusal = match client.control().get_status(GetStatusRequest {}).await {
@@ -168,10 +172,9 @@ fn print(status: &Report) -> Result<()> {
         ),
         (
             "Backup",
-            status
-                .last_backup
-                .clone()
-                .unwrap_or_else(|| "none of the cluster's state; see `clusterctl backup`".into()),
+            status.last_backup.clone().unwrap_or_else(|| {
+                format!("none of the cluster's state; see {}", Command::any_backup())
+            }),
         ),
         ("Health", summary::health(status)),
     ];
@@ -207,7 +210,7 @@ fn print(status: &Report) -> Result<()> {
     if has_fault && !screen::is_verbose() {
         lines.extend([
             String::new(),
-            "Warning: the faults above need attention.".into(),
+            warning!("the faults above need attention.").to_string(),
         ]);
     }
     match lines.is_empty() {

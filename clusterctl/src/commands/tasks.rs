@@ -189,7 +189,7 @@ fn line(
             reason => reason.to_owned(),
         },
         // A notice of the node about a task that runs.
-        _ if task.status.state == api::model::TaskState::Running => task.status.message.clone(),
+        _ if task.status.state == api::model::TaskState::Running => task.status.message.to_string(),
         error if earlier && !full => truncate(error),
         error => error,
     };
@@ -255,10 +255,6 @@ pub fn error_text(task: &Task) -> String {
     match (task.status.state, task.status.exit_code) {
         (Running | Complete | Shutdown, _) => String::new(),
         (_, Some(code)) if task.status.message.is_empty() => format!("exit code {code}"),
-        _ => ["task", "container"]
-            .iter()
-            .fold(task.status.message.clone(), |text, what| {
-                text.replace(&format!("{what} {}: ", task.id), "")
-            }),
+        _ => task.message_without_id().to_string(),
     }
 }

@@ -37,9 +37,9 @@ pub const KEEP_OLD: &str = "Keep the earlier key until every manager has been up
 /// Returns the key with instructions for its use and storage.
 pub fn advice(key: &str) -> String {
     format!(
-        "Managers are locked when they start. To unlock one, run `clusterctl unlock` on it and give it this key:\n\n    \
-         {key}\n\nKeep the key in a password manager or on paper, not on the managers. Without it, a cluster whose managers \
-         have all been restarted is lost."
+        "Managers are locked when they start. To unlock one, run {} on it and give it this key:\n\n    {key}\n\nKeep the key in a \
+         password manager or on paper, not on the managers. Without it, a cluster whose managers have all been restarted is lost.",
+        api::model::Command::unlock()
     )
 }
 

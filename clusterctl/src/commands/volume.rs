@@ -26,6 +26,7 @@ use crate::output::{self, FormatArg, JsonArg};
 use crate::screen;
 use anyhow::{Result, bail};
 use api::proto::{ListVolumesRequest, RemoveVolumeRequest, SilentNode, VolumePlace};
+use api::{message, warning};
 use rows::VolumeRow;
 
 /// Manage volumes
@@ -42,7 +43,7 @@ enum Command {
     #[command(
         visible_alias = "list",
         after_help = "\
-Volumes without a name belong to one service. They are removed with it and are not listed.
+Anonymous volumes belong to one service. They are removed with it and are not listed.
 
 Filters: name=TEXT, label=KEY or label=KEY=VALUE, node=HOSTNAME, driver=local, dangling=true for volumes that no service \
 uses.
@@ -175,8 +176,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             match missing.is_empty() {
                 true => Ok(()),
                 false => bail!(
-                    "no volume {}; see `clusterctl volume ls`",
-                    output::join(missing)
+                    message!("no volume {}", output::join(missing); "see {command}" => volume_ls())
                 ),
             }
         }
@@ -232,9 +232,10 @@ pub async fn fetch(
 /// Prints the nodes that did not answer.
 fn warn(silent: &[SilentNode]) {
     for node in silent {
-        screen::remark(format_args!(
-            "Warning: the volumes of node {} are shown as last reported: {}",
-            node.hostname, node.trouble
+        screen::remark(warning!(
+            "the volumes of node {} are shown as last reported: {}",
+            node.hostname,
+            node.trouble
         ));
     }
 }

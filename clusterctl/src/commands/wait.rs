@@ -13,6 +13,8 @@ use crate::exit::Failure;
 use crate::follow;
 use crate::output::{few, plural};
 use anyhow::{Result, bail};
+use api::message;
+use api::model::Command;
 use api::model::Cure;
 use api::proto::{ListStacksRequest, ListTasksRequest};
 use std::collections::BTreeSet;
@@ -83,10 +85,10 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
         let names = few(left.iter().map(|row| row.name.as_str()));
         if begin.elapsed() >= limit {
             bail!(
-                "the node still runs {names}, whose successors are not ready after {} s; the drain continues: \
-                 `clusterctl service ps {}` shows the reason",
-                limit.as_secs(),
-                first.task.service_name
+                message!(
+                    "the node still runs {names}, whose successors are not ready after {} s", limit.as_secs();
+                    "the drain continues: {command} shows the reason" => service_ps(&first.task.service_name)
+                )
             );
         }
         progress.show(&format!("waiting for the successors of {names}"));
@@ -161,7 +163,7 @@ let (down, count) = (super::tasks::down_nodes(client).await?, left.len());
                 ],
                 false => vec![format!("some tasks are not removed after {} s: {names} on {nodes}", REMOVAL_TIMEOUT.as_secs())],
             };
-            bail!(Failure { facts, cure: Cure::new("to see what the nodes need", "clusterctl status") });
+            bail!(Failure { facts, cure: Cure::new("to see what the nodes need", Command::status()) });
         }
         Ok(None)
     })

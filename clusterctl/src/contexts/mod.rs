@@ -7,6 +7,7 @@ pub use target::{Reach, Target};
 
 use crate::host::{DEFAULT_HOST, Host};
 use anyhow::{Context, Result, bail, ensure};
+use api::message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -92,7 +93,7 @@ impl Contexts {
         match self.hosts.get(name) {
             _ if name == DEFAULT_NAME => Ok(DEFAULT_HOST),
             Some(host) => Ok(host),
-            None => bail!("no context {name:?}; see `clusterctl context ls`"),
+            None => bail!(message!("no context {name:?}"; "see {command}" => context_ls())),
         }
     }
 
@@ -178,7 +179,7 @@ impl Contexts {
         ensure!(name != DEFAULT_NAME, "the default context can't be removed");
         ensure!(
             name != self.current(),
-            "context {name} is in use; first run `clusterctl context use default`"
+            message!("context {name} is in use"; "first run {command}" => context_use("default"))
         );
         self.hosts.remove(name);
         self.known.remove(name);

@@ -2,6 +2,7 @@
 
 use super::helper;
 use anyhow::{Context, Result, ensure};
+use api::message;
 use api::model::{DEFAULT_REGISTRY, RegistryAuth, registry_at};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
@@ -36,7 +37,7 @@ impl ConfigFile {
         for registry in registries.iter().map(|it| registry_at(it)) {
             let auth = self.get(registry)?;
             let auth = auth.with_context(|| {
-                format!("you have no login for {registry}; run `clusterctl login {registry}` first")
+                message!("you have no login for {registry}"; "run {command} first" => login(&registry))
             })?;
             auths[registry] = json!({
                 "username": auth.username, "password": auth.password,

@@ -92,10 +92,6 @@ fn encode(value: &impl serde::Serialize) -> String {
 
 fn or_warn<T>(result: Result<T>) -> Option<T> {
     result
-        .inspect_err(|error| {
-            screen::remark(format_args!(
-                "warning: continuing without credentials: {error:#}"
-            ))
-        })
+        .inspect_err(|error| screen::warn(format!("continuing without credentials: {error:#}")))
         .ok()
 }

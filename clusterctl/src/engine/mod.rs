@@ -12,7 +12,7 @@ mod response;
 mod tunnel;
 
 pub use request::Request;
-pub use response::{Lost, has_status, typed};
+pub use response::{Lost, Refusal, has_status, typed};
 
 use docker_types::Operation;
 use tonic::transport::Channel;

@@ -22,7 +22,7 @@ type Reader = Pin<Box<dyn AsyncBufRead + Send>>;
 /// Response with a status from 400 on.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-struct Refusal {
+pub struct Refusal {
     status: StatusCode,
     message: String,
 }

@@ -9,7 +9,7 @@ fn unnamed_data_that_a_release_leaves_behind_is_set_aside_and_comes_back() {
         node.deploy(&file("queue"))?;
         node.ok("c exec s_queue sh -c 'echo rows >/data/table'")?;
         node.write(&file("broker"))?;
-        let set_aside = "service s_queue at /data, in a volume without a name, are set aside";
+        let set_aside = "service s_queue at /data, in an anonymous volume, are set aside";
         node.prints("c deploy --plan s", set_aside)?;
         node.prints("c deploy s | head -1", set_aside)?;
 

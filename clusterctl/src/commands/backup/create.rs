@@ -6,6 +6,8 @@ use crate::passphrase::{self, PassphraseArgs};
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
 use api::backup::{Envelope, SUM};
+use api::message;
+use api::model::Command;
 use api::proto::backup_output::Output;
 use api::proto::{
     BackupDone, BackupHeader, BackupNote, BackupRequest, GetInfoRequest, NoteBackupRequest,
@@ -127,7 +129,7 @@ pub async fn run(client: &Client, args: CreateArgs) -> Result<()> {
         return super::to_repository::run(client, repository).await;
     }
     let Some(target) = args.file else {
-        bail!("no file given: use `clusterctl backup FILE`");
+        bail!(message!("no file given:"; "use {command}" => backup_to_file()));
     };
     if target.is_dir() {
         bail!("{} is a folder: use the name of a file", target.display());
@@ -169,8 +171,9 @@ pub async fn run(client: &Client, args: CreateArgs) -> Result<()> {
     progress.finish();
     let header = done.header.unwrap_or_default();
     if let Err(error) = record(client, &target, &header, size).await {
-        progress.print(&format!(
-            "can't record this backup for `clusterctl status`: {}",
+        progress.print(format!(
+            "can't record this backup for {}: {}",
+            Command::status(),
             crate::exit::one_line(&error)
         ));
     }

@@ -5,6 +5,7 @@ use crate::time;
 use anyhow::Result;
 use api::findings::{backup_failure as failure, backup_place as place};
 use api::proto::Backups;
+use api::warning;
 use serde::Serialize;
 
 /// List scheduled backups and the last manual one
@@ -71,7 +72,7 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
     if format == Format::Table
         && let Some(failure) = failure(backups)
     {
-        output::line(format!("\nWarning: {failure}"))?;
+        output::line(format!("\n{}", warning!("{failure}")))?;
     }
     Ok(())
 }

@@ -6,6 +6,8 @@ use crate::output::{Format, FormatArg};
 use crate::passphrase::PassphraseArgs;
 use crate::{output, time};
 use anyhow::{Result, bail};
+use api::message;
+use api::model::Command;
 use api::proto::{BackupPlan, ListBackupsRequest, SetBackupScheduleRequest};
 use serde::Serialize;
 
@@ -72,9 +74,10 @@ async fn show(client: &Client, format: Format) -> Result<()> {
     });
     match (format, shown) {
         (Format::Json, shown) => output::json(&shown),
-        (Format::Table, None) => output::line(
-            "Automatic backups are off. To turn them on, run `clusterctl backup schedule --every 6h`.",
-        ),
+        (Format::Table, None) => output::line(format!(
+            "Automatic backups are off. To turn them on, run {}.",
+            Command::backup_schedule_every()
+        )),
         (Format::Table, Some(plan)) => output::line(format!(
             "Every:   {}\nKeep:    {}\n{}\nNext:    {}",
             time::format_interval_ms(plan.every_ms),
@@ -127,20 +130,24 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .into_inner();
     let Some(plan) = made.plan else {
         bail!(
-            "another command has changed the schedule in the meantime; see `clusterctl backup schedule`"
+            message!("another command has changed the schedule in the meantime"; "see {command}" => backup_schedule())
         );
     };
     if !plan.repository.is_empty() {
         return output::line(format!(
-            "Automatic backups are on: every {every}, the leading manager saves one in repository {}, which keeps the newest {}. \
-             To list them, run `clusterctl backup ls`.",
-            plan.repository, plan.keep
+            "Automatic backups are on: every {every}, the leading manager saves one in repository {}, which keeps the newest {}. To \
+             list them, run {}.",
+            plan.repository,
+            plan.keep,
+            Command::backup_ls()
         ));
     }
     output::line(format!(
-        "Automatic backups are on: every {}, the leading manager writes one to {}. Each manager keeps its newest {}. To list \
-         them, run `clusterctl backup ls`.",
-        every, plan.dir, plan.keep
+        "Automatic backups are on: every {}, the leading manager writes one to {}. Each manager keeps its newest {}. To list them, run {}.",
+        every,
+        plan.dir,
+        plan.keep,
+        Command::backup_ls()
     ))
 }
 

@@ -5,6 +5,7 @@ use super::streams::{self, End, KeysArg, Signals, Streams};
 use crate::client::Client;
 use crate::exit::Interrupted;
 use anyhow::Result;
+use api::message;
 use docker_types::{ContainerOp, models::ContainerWaitResponse};
 
 /// Number of signals after which the command ends without the container.
@@ -116,9 +117,9 @@ async fn pass_signals(
                 .send(),
         );
     }
-    Interrupted(format!(
-        "container {0} keeps running; stop it with `clusterctl stop {0}`",
-        container.name
+    Interrupted(message!(
+        "container {} keeps running", container.name;
+        "stop it with {command}" => container_stop(&container.name)
     ))
     .into()
 }

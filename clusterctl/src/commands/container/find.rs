@@ -9,6 +9,8 @@ use crate::commands::tasks;
 use crate::engine::{Request, has_status, typed};
 use crate::{exit, output};
 use anyhow::{Context, Result, bail};
+use api::message;
+use api::model::Command;
 use api::proto::ListTasksRequest;
 use docker_types::{ContainerOp, container::Details};
 use futures_util::{StreamExt, stream};
@@ -77,8 +79,7 @@ impl Container {
     pub fn check_running(&self) -> Result<()> {
         if !self.details.state.running {
             bail!(
-                "container {0} is not running; start it with `clusterctl start {0}`",
-                self.name
+                message!("container {} is not running", self.name; "start it with {command}" => container_start(&self.name))
             );
         }
         Ok(())
@@ -141,11 +142,11 @@ impl NodeArg {
             bail!("{text:?} matches containers on {nodes}; choose one with --node");
         }
         let advice = match only_on {
-            Some(node) => format!(" on {node}; see `clusterctl ps -a`"),
+            Some(node) => format!(" on {node}; see {}", Command::container_ls()),
             None if others.is_worker => {
                 " on this node, which is a worker; for other nodes, run it on a manager".to_owned()
             }
-            None if gaps.is_empty() => "; see `clusterctl ps -a`".to_owned(),
+            None if gaps.is_empty() => format!("; see {}", Command::container_ls()),
             None => format!(
                 " on the nodes that answered: {}",
                 output::few(gaps.iter().map(String::as_str))

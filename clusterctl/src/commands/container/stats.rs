@@ -9,6 +9,7 @@ use crate::engine::has_status;
 use crate::exit;
 use crate::output::{self, Format, FormatArg, bytes};
 use anyhow::Result;
+use api::text::memory;
 use docker_types::ContainerOp;
 use docker_types::models::{ContainerCpuStats, ContainerStatsResponse};
 use futures_util::{StreamExt, stream};
@@ -112,7 +113,11 @@ impl Row {
             self.name.clone(),
             self.node.clone(),
             format!("{:.1}%", self.cpu_percent),
-            pair(self.memory_bytes, self.memory_bytes_max),
+            format!(
+                "{} / {}",
+                memory(self.memory_bytes),
+                memory(self.memory_bytes_max)
+            ),
             pair(self.received_bytes, self.sent_bytes),
             pair(self.read_bytes, self.written_bytes),
             self.processes.to_string(),

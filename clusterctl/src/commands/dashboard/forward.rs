@@ -42,7 +42,7 @@ async fn call(
 
 pub async fn answer(client: &Client, gate: &Gate, request: Request<Incoming>) -> Response<Body> {
     match gate.judge(request.uri(), request.headers()) {
-        Verdict::Refuse(reason) => text(StatusCode::FORBIDDEN, reason, &[]),
+        Verdict::Refuse(reason) => text(StatusCode::FORBIDDEN, &reason, &[]),
         Verdict::Welcome { location, cookie } => text(
             StatusCode::SEE_OTHER,
             "",

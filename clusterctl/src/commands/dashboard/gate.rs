@@ -3,6 +3,7 @@
 //! Browsers send a cookie to every port of its host, so another user's server on 127.0.0.1 could receive it. Therefore the
 //! cookie has a secret path, which only the browser that opened the link learns. A request needs both.
 
+use api::model::Command;
 use data_encoding::BASE64URL_NOPAD;
 use http::header::COOKIE;
 use http::{HeaderMap, Uri};
@@ -28,7 +29,7 @@ pub enum Verdict {
         location: String,
         cookie: String,
     },
-    Refuse(&'static str),
+    Refuse(String),
 }
 
 fn secret() -> String {
@@ -75,21 +76,23 @@ impl Gate {
             .any(|line| line.split(';').any(|cookie| is_same(cookie.trim(), &own)));
         match has_cookie && is_same(folder, &self.folder) {
             true => Verdict::Pass(format!("/{rest}")),
-            false => Verdict::Refuse(
-                "This browser has no session. Open the link that `clusterctl dashboard` prints.",
-            ),
+            false => Verdict::Refuse(format!(
+                "This browser has no session. Open the link that {} prints.",
+                Command::dashboard()
+            )),
         }
     }
 
     fn open_link(&self, headers: &HeaderMap) -> Verdict {
         // A browser may load an address while it is typed, and discard the result.
         if headers.contains_key("sec-purpose") {
-            return Verdict::Refuse("The link can't be loaded in advance.");
+            return Verdict::Refuse("The link can't be loaded in advance.".into());
         }
         if self.is_link_used.swap(true, Ordering::Relaxed) {
-            return Verdict::Refuse(
-                "This link has been used. Return to the tab that opened it, or end `clusterctl dashboard` and run it again.",
-            );
+            return Verdict::Refuse(format!(
+                "This link has been used. Return to the tab that opened it, or end {} and run it again.",
+                Command::dashboard()
+            ));
         }
         let location = format!("/{}/", self.folder);
         let cookie = format!(

@@ -77,7 +77,7 @@ fn row<'a>(
 /// Prints warnings on stderr.
 pub fn warn(warnings: &[Warning]) {
     for warning in warnings {
-        screen::remark(format_args!("warning: {warning}"));
+        screen::warn(warning.to_string());
     }
 }
 

@@ -14,6 +14,7 @@ use api::model::{
     is_same_image_name, source_place, source_repository,
 };
 use api::proto::{CheckoutOrder, CheckoutResult, ListServicesRequest};
+use api::{advice, message};
 use compose::{Build, Lack, Warning};
 use docker_types::ImageOp;
 use prost::Message;
@@ -146,14 +147,15 @@ impl Checkout {
     pub(super) fn refuse(&self, warning: &Warning) -> Result<()> {
         let cure = match warning.lack {
             None => return Ok(()),
-            Some(Lack::Variable) => format!(
-                "write ${{NAME:-}}, or add it to the FILE with all of the stack's variables and run `clusterctl stack link {} --env-file FILE`",
-                self.stack
-            ),
+            Some(Lack::Variable) => {
+                advice!(
+                    "write ${{NAME:-}}, or add it to the FILE with all of the stack's variables and run {command}" => stack_env_file(&self.stack)
+                )
+            }
             Some(Lack::Build) => "correct that, or remove build: to run the image as it is".into(),
             Some(Lack::Line) => "correct that line".into(),
         };
-        bail!("{warning}. Nothing was deployed; {cure}")
+        bail!(message!("{warning}. Nothing was deployed").and(cure))
     }
 
     /// Fails if a build starts from the image of another one. It would get an earlier image of that name.

@@ -3,6 +3,7 @@
 use super::checkout::Checkout;
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::StackSpec;
 use compose::{ComposeError, FILE_LIMIT, Input, Warning};
 use std::io::Read;
@@ -194,8 +195,11 @@ fn default_files(input: &Input<'_>, here: &Path, is_commit: bool) -> Result<Vec<
     }
     anyhow::ensure!(
         !is_commit,
-        "the commit has no {} in the folder of the stack, so nothing was deployed; restore that file, or name another with -c of `clusterctl stack link`",
-        DEFAULT_NAMES.join(", ")
+        message!(
+            "the commit has no {} in the folder of the stack, so nothing was deployed", DEFAULT_NAMES.join(", ");
+            "restore that file,";
+            "or name another with -c of {command}" => any_stack_link()
+        )
     );
     bail!(
         "there is no {} here: name the Compose file with -c FILE",

@@ -4,7 +4,8 @@ use crate::client::Client;
 use crate::commands::stack::history;
 use crate::output::plural;
 use crate::screen;
-use api::model::notice_digest;
+use api::message;
+use api::model::{Message, notice_digest};
 
 /// Notices of one command.
 #[derive(Default)]
@@ -26,17 +27,29 @@ impl Notices {
     }
 
     /// Prints a notice unless it is known.
-    pub fn print(&mut self, notice: &str) {
-        let digest = notice_digest(notice);
-        self.own.push(digest);
-        if !self.known.contains(&digest) || screen::is_verbose() {
+    pub fn print(&mut self, notice: &Message) {
+        if self.note(notice.as_ref()) {
             screen::remark(notice);
         }
     }
 
+    /// Prints a warning about the files unless it is known.
+    pub fn warn(&mut self, warning: &str) {
+        if self.note(&format!("warning: {warning}")) {
+            screen::warn(warning);
+        }
+    }
+
+    /// Remembers a line, and returns true if it is to be printed.
+    fn note(&mut self, line: &str) -> bool {
+        let digest = notice_digest(line);
+        self.own.push(digest);
+        !self.known.contains(&digest) || screen::is_verbose()
+    }
+
     /// Returns the digests of the notices so far, and of further ones.
-    pub fn digests(&self, further: &[String]) -> Vec<u64> {
-        let further = further.iter().map(|notice| notice_digest(notice));
+    pub fn digests(&self, further: &[Message]) -> Vec<u64> {
+        let further = further.iter().map(|notice| notice_digest(notice.as_ref()));
         self.own.iter().copied().chain(further).collect()
     }
 
@@ -49,9 +62,9 @@ impl Notices {
                 plural(count, "notice", "notices"),
                 plural(count, "it", "them"),
             );
-            screen::remark(format!(
-                "{count} {noun} as in the last deploy; `clusterctl deploy --plan` shows {pronoun}"
-            ));
+            screen::remark(
+                message!("{count} {noun} as in the last deploy"; "{command} shows {pronoun}" => deploy_plan()),
+            );
         }
     }
 }

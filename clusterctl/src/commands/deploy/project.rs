@@ -5,10 +5,11 @@ use crate::client::Client;
 use crate::output;
 use anyhow::{Context, Result, ensure};
 use api::model::{
-    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath, Service,
-    StackSpec,
+    Message, Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath,
+    Service, StackSpec,
 };
 use api::proto::{Digests, ListServicesRequest};
+use api::{message, warning};
 use rpc::chunks;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,7 +24,7 @@ pub struct Project<'a> {
     checkout: Option<&'a Checkout>,
     archives: BTreeMap<String, File>,
     /// One line for each path.
-    pub notes: Vec<String>,
+    pub notes: Vec<Message>,
 }
 
 /// A relative path, and all mounts of it.
@@ -117,7 +118,9 @@ impl<'a> Project<'a> {
                 ) =>
             {
                 let paths = output::join(binds.values().map(|bind| &bind.written));
-                project.notes.push(format!("Warning: until all managers are upgraded, nothing is copied to nodes that lack {paths}"));
+                project.notes.push(warning!(
+                    "until all managers are upgraded, nothing is copied to nodes that lack {paths}"
+                ));
                 return Ok(project);
             }
             answer => drop(answer?),
@@ -229,7 +232,9 @@ impl<'a> Project<'a> {
                 self.inspect(path, written, true, Owners::Kept)?,
             ));
         }
-        self.notes.push(format!("{written} is data: it stays at {source} on its node, and changes here are not copied (those of :ro mounts are)"));
+        self.notes.push(message!(
+            "{written} is data: it stays at {source} on its node, and changes here are not copied (those of :ro mounts are)"
+        ));
         Ok((source.clone(), kept))
     }
 
@@ -277,12 +282,12 @@ impl<'a> Project<'a> {
         let path = self.place(here, is_data);
         match fs::metadata(here) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.ends_with(".sock") => {
-                let (prefix, kind) = if is_data {
-                    ("", ProjectKind::Data)
-                } else {
-                    ("Warning: ", ProjectKind::Unread)
+                let note = message!("{written} doesn't exist here"; "unless a node has {path}, it starts as an empty folder");
+                let (note, kind) = match is_data {
+                    true => (note, ProjectKind::Data),
+                    false => (note.into_warning(), ProjectKind::Unread),
                 };
-                self.notes.push(format!("{prefix}{written} doesn't exist here; unless a node has {path}, it starts as an empty folder"));
+                self.notes.push(note);
                 return Ok(project_path(kind, None));
             }
             Ok(found) if !found.is_dir() && !found.is_file() => {
@@ -298,7 +303,7 @@ impl<'a> Project<'a> {
                     self.checkout.is_none(),
                     "{written} can't be copied to the nodes: {error}; put it into an image"
                 );
-                self.notes.push(format!("Warning: {written} is not copied ({error}); its tasks run only on nodes that have {path}"));
+                self.notes.push(warning!("{written} is not copied ({error})"; "its tasks run only on nodes that have {path}"));
                 let kind = if is_data {
                     ProjectKind::DataInPlace
                 } else {
@@ -310,9 +315,9 @@ impl<'a> Project<'a> {
         let size = output::bytes(file.metadata()?.len());
         self.archives.insert(digest.clone(), file);
         self.notes.push(match is_data {
-            true => format!("{written} is data: unless a node has {path}, it is created once with the content here ({size})"),
-            false if self.checkout.is_some() => format!("{written} ({size}) is copied to the nodes that run its tasks"),
-            false => format!("{written} ({size}) is copied to the nodes that run its tasks and lack {path}"),
+            true => message!("{written} is data: unless a node has {path}, it is created once with the content here ({size})"),
+            false if self.checkout.is_some() => message!("{written} ({size}) is copied to the nodes that run its tasks"),
+            false => message!("{written} ({size}) is copied to the nodes that run its tasks and lack {path}"),
         });
         Ok(project_path(
             if is_data {

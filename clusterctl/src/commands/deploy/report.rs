@@ -8,7 +8,7 @@ use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::{Cure, FailureCause, Health, ReleasePhase, ReleaseResult};
+use api::model::{Command, Cure, FailureCause, Health, Message, ReleasePhase, ReleaseResult};
 use api::proto::{DeployStackReply, ListRoutesRequest, ListServicesRequest, ReleaseRow};
 use std::time::Instant;
 
@@ -48,14 +48,14 @@ impl<'a> Report<'a> {
     }
 
     /// Prints the changes and the remarks. `own` are the client's remarks.
-    pub async fn changes(&self, done: &DeployStackReply, own: &[String], mut notices: Notices) {
+    pub async fn changes(&self, done: &DeployStackReply, own: &[Message], mut notices: Notices) {
         let lines = match screen::is_brief() {
             true => self.summary(done, &services(self.client, self.stack).await),
             false => each_object(done),
         };
         lines.iter().for_each(screen::remark);
         own.iter()
-            .chain(&done.notes)
+            .chain(&done.remarks())
             .for_each(|note| notices.print(note));
         notices.finish();
     }
@@ -188,9 +188,9 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
     let is_suspect = running.is_some_and(|it| it.outcome() != ReleaseResult::Succeeded);
     if let Some(target) = history.rollback_to.filter(|_| is_suspect) {
         let purpose = format!("to take the whole stack back to release {target}");
-        failure.cure = Cure::new(purpose, format!("clusterctl stack rollback {stack}"));
+        failure.cure = Cure::new(purpose, Command::stack_rollback(stack));
     } else if !is_applied {
-        failure.cure = Cure::new("to see the state of the cluster", "clusterctl status");
+        failure.cure = Cure::new("to see the state of the cluster", Command::status());
     }
     // Its tasks run, and take the route's requests.
     let is_closed = own.is_some_and(|own| {

@@ -3,7 +3,8 @@
 use crate::exit::one_line;
 use crate::host::Host;
 use anyhow::{Context, Result, ensure};
-use api::model::{Diagnosis, FindingKind, Severity, Subject};
+use api::advice;
+use api::model::{Diagnosis, FindingKind, Message, Severity, Subject};
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -17,7 +18,7 @@ pub async fn diagnose(name: &str, host: &Host, error: &anyhow::Error) -> Diagnos
             ErrorKind::NotFound | ErrorKind::ConnectionRefused
         )
     };
-    let unreachable = |object: Subject, cure: &str| {
+    let unreachable = |object: Subject, cure: Message| {
         let fault = object.finding(
             Severity::Fault,
             FindingKind::DaemonUnreachable,
@@ -28,14 +29,18 @@ pub async fn diagnose(name: &str, host: &Host, error: &anyhow::Error) -> Diagnos
     };
     let (fault, checked) = match host {
         Host::Socket(path) if UnixStream::connect(path).is_err_and(is_absent) => (
-            api::findings::cures::stopped_daemon(&this_machine(), &path.display().to_string()),
+            api::findings::cures::stopped_daemon(
+                &this_machine(),
+                &path.display().to_string(),
+                crate::host::has_daemon(),
+            ),
             check().await,
         ),
         // The daemon may run, and its ports would count as taken.
-        Host::Socket(_) => unreachable(this_machine(), "run `sudo clusterctl doctor`"),
+        Host::Socket(_) => unreachable(this_machine(), advice!("run {command}" => doctor().sudo())),
         Host::Ssh(_) => unreachable(
             Subject::machine(name),
-            "log in to that machine, and run `sudo clusterctl doctor`",
+            advice!("log in to that machine, and run {command}" => doctor().sudo()),
         ),
     };
     let mut diagnosis = checked.unwrap_or_else(|error| Diagnosis {

@@ -6,6 +6,7 @@ use crate::commands::Errors;
 use crate::engine::{Engine, has_status};
 use crate::output;
 use anyhow::{Result, bail};
+use api::message;
 use docker_types::{ImageOp, models::ImageDeleteResponseItem};
 use http::StatusCode;
 
@@ -42,7 +43,9 @@ async fn remove(engine: &Engine, name: &str, force: bool) -> Result<()> {
         .await
     {
         Err(error) if has_status(&error, StatusCode::NOT_FOUND) => {
-            bail!("no image `{name}` on the node; list its images with `clusterctl image ls`")
+            bail!(
+                message!("no image `{name}` on the node"; "list its images with {command}" => image_ls())
+            )
         }
         response => print_removed(&response?.json::<Vec<_>>().await?),
     }

@@ -12,6 +12,8 @@ use crate::commands::rows::NodeRow;
 use crate::exit;
 use crate::ssh::quote;
 use anyhow::{Context, Result};
+use api::model::Command;
+use api::warning;
 
 /// Prints a line for each member: see [`Account`]. Only local accounts with keys, a shell and no expiry date are copied.
 const LIST: &str = r#"
@@ -72,9 +74,10 @@ pub async fn align(
     machines: &[Machine],
 ) -> Result<()> {
     let warn = |error| {
-        board::print(format_args!(
-            "Warning: can't copy the accounts of the group clusterd: {}\n  to try again, run `clusterctl machine add` for the same machines",
-            exit::one_line(&error)
+        board::print(warning!(
+            "can't copy the accounts of the group clusterd: {}\n  to try again, run {} for the same machines",
+            exit::one_line(&error),
+            Command::any_machine_add()
         ));
     };
     let found = of_manager(client, ssh, nodes, machines).await;

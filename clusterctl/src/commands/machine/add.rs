@@ -12,6 +12,7 @@ use crate::contexts::Target;
 use crate::output::{self, FormatArg};
 use crate::ssh::Destination;
 use anyhow::Result;
+use api::message;
 use api::model::Role;
 use api::proto::{GetJoinTokensRequest, ListRoutesReply, ListRoutesRequest};
 
@@ -101,9 +102,9 @@ async fn note_missing_routes(manager: &Client, report: &Report) {
         .filter(|name| !nodes.contains(name))
         .collect();
     if !routes.is_empty() && !others.is_empty() {
-        board::print(format_args!(
-            "Note: routes aren't served on {}; `clusterctl cluster update --route-constraint` chooses their nodes",
-            output::join(others)
+        board::print(message!(
+            "Note: routes aren't served on {}", output::join(others);
+            "{command} chooses their nodes" => any_route_constraint()
         ));
     }
 }

@@ -4,38 +4,40 @@ use super::facts::Facts;
 use super::logins;
 use super::version::Version;
 use crate::commands::rows::NodeRow;
-use api::model::{ClusterId, Role};
+use api::model::{ClusterId, Message, Role};
+use api::{advice, message};
 
 /// Programs that the installation uses.
 const TOOLS: [&str; 3] = ["flock", "gzip", "sha256sum"];
 
 /// Returns the problems that keep clusterd from being installed on a machine.
-pub fn machine(facts: &Facts) -> Vec<String> {
+pub fn machine(facts: &Facts) -> Vec<Message> {
     let name = &facts.name;
     if facts.kernel != "Linux" {
-        return vec![format!(
+        return vec![message!(
             "{name} runs {}, and clusterd needs Linux",
             facts.kernel
         )];
     }
     let missing = TOOLS.iter().filter(|tool| !facts.tools.contains(**tool));
     let mut problems: Vec<_> = missing
-        .map(|tool| format!("{name} lacks the program {tool}; install it"))
+        .map(|tool| message!("{name} lacks the program {tool}"; "install it"))
         .collect();
     if !facts.has_systemd {
-        problems.push(format!(
-            "{name} doesn't run systemd; start clusterd there with its init system, and run `clusterctl init` or `join` on it"
+        problems.push(message!(
+            "{name} doesn't run systemd";
+            "start clusterd there with its init system, and run {command} or `join` on it" => init()
         ));
     }
     if facts.has_identity && facts.member().is_none() {
         problems.push(match facts.installed {
-            Some(_) => format!(
-                "{name} belongs to a cluster, but its clusterd doesn't run as a node; run `systemctl start clusterd` there, and see \
-                 `journalctl -u clusterd`"
+            Some(_) => message!(
+                "{name} belongs to a cluster, but its clusterd doesn't run as a node";
+                "run {command} there, and see {command}" => daemon_start(), daemon_log()
             ),
-            None => format!(
-                "{name} belongs to a cluster, but clusterd was uninstalled; install it there to bring the node back, and then run \
-                 `clusterctl leave --force` if it should join anew"
+            None => message!(
+                "{name} belongs to a cluster, but clusterd was uninstalled";
+                "install it there to bring the node back, and then run {command} if it should join anew" => leave_force()
             ),
         });
     }
@@ -43,18 +45,16 @@ pub fn machine(facts: &Facts) -> Vec<String> {
 }
 
 /// Returns the problems of adding machines to a cluster with these nodes, or to a new one.
-pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow]) -> Vec<String> {
-    let mut problems = Vec::new();
+pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow]) -> Vec<Message> {
+    let mut problems: Vec<Message> = Vec::new();
     for (index, facts) in machines.iter().enumerate() {
         let (name, hostname, earlier) = (&facts.name, facts.node_name(), &machines[..index]);
         if let Some(same) = earlier
             .iter()
             .find(|other| !facts.boot_id.is_empty() && other.boot_id == facts.boot_id)
         {
-            problems.push(format!(
-                "{} and {name} are the same machine; name it once",
-                same.name
-            ));
+            problems
+                .push(message!("{} and {name} are the same machine", same.name; "name it once"));
             continue;
         }
         problems.extend(machine(facts));
@@ -63,26 +63,30 @@ pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow
             .iter()
             .find(|other| node(other).is_some() && node(other) == node(facts))
         {
-            problems.push(format!(
-                "{} and {name} both report to be the same node; run `clusterctl leave --force` on the copy",
-                twin.name
+            problems.push(message!(
+                "{} and {name} both report to be the same node", twin.name;
+                "run {command} on the copy" => leave_force()
             ));
         }
         let rename = "run `hostnamectl set-hostname NAME` on";
         match facts.member() {
-            Some(member) if Some(member.cluster) != cluster => problems.push(format!(
-                "{name} belongs to another cluster, {}; to add machines to that cluster, use `clusterctl machine add` with its context; to move this one, take it out with `clusterctl machine rm` first",
-                member.cluster
+            Some(member) if Some(member.cluster) != cluster => problems.push(message!(
+                "{name} belongs to another cluster, {}", member.cluster;
+                "to add machines to that cluster, use {command} with its context" => any_machine_add();
+                "to move this one, take it out with {command} first" => any_machine_rm()
             )),
-            Some(member) if !nodes.iter().any(|row| row.node.id == member.node) => problems.push(format!(
-                "{name} was removed from this cluster without leaving it; run `clusterctl leave --force` on it"
+            Some(member) if !nodes.iter().any(|row| row.node.id == member.node) => problems.push(message!(
+                "{name} was removed from this cluster without leaving it";
+                "run {command} on it" => leave_force()
             )),
             Some(_) => {}
-            None if nodes.iter().any(|row| row.node.description.hostname == hostname) => problems.push(format!(
-                "the cluster already has a node {hostname}; {rename} {name}, or `clusterctl machine replace {hostname} {name}` if that node is gone"
+            None if nodes.iter().any(|row| row.node.description.hostname == hostname) => problems.push(message!(
+                "the cluster already has a node {hostname}";
+                "{rename} {name},";
+                "or {command} if that node is gone" => machine_replace(&hostname, &name)
             )),
             None => problems.extend(earlier.iter().find(|other| other.node_name() == hostname).map(|twin| {
-                format!("{} and {name} both have the host name {hostname}; {rename} one of them", twin.name)
+                message!("{} and {name} both have the host name {hostname}", twin.name; "{rename} one of them")
             })),
         }
     }
@@ -91,7 +95,7 @@ pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow
 
 /// Returns the problem of an `init` whose first machine already has a cluster with these nodes. It can come from an earlier
 /// run only if the command names all of them.
-pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<String> {
+pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<Message> {
     let is_named = |row: &&NodeRow| {
         machines
             .iter()
@@ -100,10 +104,9 @@ pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<String> {
     };
     let other = nodes.iter().find(|row| !is_named(row))?;
     let first = &machines.first()?.name;
-    Some(format!(
-        "{first} already belongs to a cluster with other nodes, such as {}; add machines to that cluster with `clusterctl -H \
-         ssh://{first} machine add HOST`",
-        other.node.description.hostname
+    Some(message!(
+        "{first} already belongs to a cluster with other nodes, such as {}", other.node.description.hostname;
+        "add machines to that cluster with {command}" => machine_add_through(&first)
     ))
 }
 
@@ -115,7 +118,7 @@ pub fn may_be_destination(row: &NodeRow, is_vouched_for: bool) -> bool {
 }
 
 /// Returns the problem of adding a machine with this release to a cluster with these nodes.
-pub fn release(offered: &Version, nodes: &[NodeRow]) -> Option<String> {
+pub fn release(offered: &Version, nodes: &[NodeRow]) -> Option<Message> {
     let mut managers = nodes
         .iter()
         .filter(|row| row.node.spec.role == Role::Manager);
@@ -123,13 +126,16 @@ pub fn release(offered: &Version, nodes: &[NodeRow]) -> Option<String> {
         let node = &row.node.description;
         let has = Version::parse(&node.version).filter(|has| has != offered)?;
         let cure = match has < *offered {
-            true => "run `clusterctl machine upgrade` first",
-            false => "use a newer clusterctl, or newer --packages",
+            true => advice!("run {command} first" => machine_upgrade()),
+            false => advice!("use a newer clusterctl, or newer --packages"),
         };
-        Some(format!(
-            "manager {} has clusterd {has}, and new machines would get {offered}; {cure}",
-            node.hostname
-        ))
+        Some(
+            message!(
+                "manager {} has clusterd {has}, and new machines would get {offered}",
+                node.hostname
+            )
+            .and(cure),
+        )
     })
 }
 
@@ -178,7 +184,7 @@ mod tests {
                 "{problems:?}"
             );
             assert!(
-                problems.concat().contains(expected.unwrap_or_default()),
+                Message::list(problems.clone()).contains(expected.unwrap_or_default()),
                 "{problems:?}"
             );
         }
@@ -189,7 +195,10 @@ mod tests {
         let mut nodes = sample_nodes("Lw");
         let [a, b] = ["a", "b"].map(|name| Facts::sample(name, "").joined(7, 1));
         let problems = joining(&[&a, &b], Some(ClusterId(7)), &nodes);
-        assert!(problems.concat().contains("the same node"), "{problems:?}");
+        assert!(
+            Message::list(problems.clone()).contains("the same node"),
+            "{problems:?}"
+        );
         assert!(may_be_destination(&nodes[0], true) && may_be_destination(&nodes[1], false));
         assert!(!may_be_destination(&nodes[0], false));
         nodes[0]

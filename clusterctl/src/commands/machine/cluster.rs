@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::commands::rows::{NodeRow, convert_rows};
 use crate::exit;
 use anyhow::{Context, Result, bail, ensure};
+use api::message;
 use api::model::{NodeId, NodeState, Role};
 use api::proto::{self, ListNodesRequest, SetNodeRoleRequest, UpdateNodeRequest};
 use std::time::{Duration, Instant};
@@ -34,7 +35,7 @@ pub async fn find(client: &Client, name: &str) -> Result<NodeRow> {
         .await?;
     let mut rows: Vec<NodeRow> = convert_rows(reply.into_inner().nodes)?;
     rows.pop()
-        .with_context(|| format!("no node {name:?}; see `clusterctl node ls`"))
+        .with_context(|| message!("no node {name:?}"; "see {command}" => node_ls()))
 }
 
 /// Does the same as [`find`], and also accepts the SSH destination with which a machine was added.
@@ -89,7 +90,7 @@ pub async fn promote(client: &Client, row: &NodeRow) -> Result<()> {
         let row = find(client, &id).await?;
         ensure!(
             row.voter && row.reachable,
-            "it doesn't vote; see `journalctl -u clusterd` on it"
+            message!("it doesn't vote"; "see {command} on it" => daemon_log())
         );
         Ok(())
     });

@@ -5,6 +5,8 @@ use super::cluster;
 use crate::client::Client;
 use crate::commands::dns::zones;
 use anyhow::Result;
+use api::message;
+use api::model::Message;
 use api::model::{Node, OUT_OF_DNS_LABEL};
 use std::time::{Duration, Instant};
 
@@ -19,7 +21,7 @@ pub async fn leave(
     node: &Node,
     reason: &str,
     line: &Line,
-) -> Result<Option<String>> {
+) -> Result<Option<Message>> {
     if zones(client)
         .await?
         .iter()
@@ -56,7 +58,7 @@ pub async fn leave(
         .filter(|zone| zone.addresses.iter().any(|it| own.contains(it)));
     let problem = listing.next().map(|zone| {
         let (names, name) = (zone.names.join(", "), &node.description.hostname);
-        format!("the records of {names} still lead to {name}; see `clusterctl dns ls`")
+        message!("the records of {names} still lead to {name}"; "see {command}" => dns_ls())
     });
     let cached = Duration::from_millis(
         zones

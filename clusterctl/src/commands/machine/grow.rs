@@ -10,8 +10,9 @@ use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::ssh::Destination;
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use api::model::{ClusterId, NodeId, NodeState, Role};
+use api::model::{ClusterId, Message, NodeId, NodeState, Role};
 use api::proto::{GetJoinTokensRequest, JoinRequest, JoinTokens};
+use api::{advice, message, warning};
 use futures_util::future::join_all;
 use std::net::Ipv4Addr;
 
@@ -34,8 +35,13 @@ pub fn facts_of(machines: &[Machine]) -> Vec<&Facts> {
 }
 
 /// Fails with all problems, if there are any.
-pub fn refuse(problems: impl IntoIterator<Item = String>) -> Result<()> {
-    all_or_errors(problems.into_iter().map(|text| Err::<(), _>(anyhow!(text)))).map(drop)
+pub fn refuse(problems: impl IntoIterator<Item = impl Into<Message>>) -> Result<()> {
+    all_or_errors(
+        problems
+            .into_iter()
+            .map(|text| Err::<(), _>(anyhow!(text.into()))),
+    )
+    .map(drop)
 }
 
 /// Machines that are to be nodes. Some may be already.
@@ -95,7 +101,7 @@ impl Growth<'_> {
     }
 
     /// Returns a problem for each node that advertises another address than the command gives it.
-    fn other_addresses(&self, nodes: &[NodeRow]) -> Vec<String> {
+    fn other_addresses(&self, nodes: &[NodeRow]) -> Vec<Message> {
         let problem = |(machine, given): (&Machine, &Option<String>)| {
             let (facts, given) = (&machine.facts, given.as_ref()?);
             let node = &nodes
@@ -109,9 +115,9 @@ impl Growth<'_> {
                 .map(|(_, net)| net.addr());
             let wanted: Ipv4Addr = given.parse().ok().or_else(|| own.next())?;
             (wanted != node.addr).then(|| {
-                format!(
-                    "{} is already a node, and advertises {}; change that with `clusterctl node update --addr {wanted} self` on it",
-                    facts.name, node.addr
+                message!(
+                    "{} is already a node, and advertises {}", facts.name, node.addr;
+                    "change that with {command} on it" => node_address(&wanted.to_string())
                 )
             })
         };
@@ -201,7 +207,10 @@ impl Growth<'_> {
         }
         let is_ready = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
             let row = cluster::find(manager, &node.to_string()).await?;
-            ensure!(cluster::is_ready(&row), "see `clusterctl status`");
+            ensure!(
+                cluster::is_ready(&row),
+                advice!("see {command}" => status())
+            );
             Ok(())
         });
         is_ready
@@ -217,15 +226,15 @@ impl Growth<'_> {
             .iter()
             .filter(|row| row.voter && row.node.status.state == NodeState::Down)
         {
-            board::print(format_args!(
-                "Warning: manager {0} is down, so one manager less may fail; if it is lost for good, run `clusterctl machine replace {0} {1}`",
-                row.node.description.hostname, self.machines[0].facts.name
+            board::print(warning!(
+                "manager {} is down, so one manager less may fail", row.node.description.hostname;
+                "if it is lost for good, run {command}" => machine_replace(&row.node.description.hostname, &self.machines[0].facts.name)
             ));
         }
         if nodes.iter().filter(|row| row.voter).count() == 2 {
-            board::print(
-                "Warning: the cluster has two managers: if either fails, no changes are possible. Add a third.",
-            );
+            board::print(warning!(
+                "the cluster has two managers: if either fails, no changes are possible. Add a third."
+            ));
         }
         let is_new = |row: &NodeRow| {
             let mut all = self.machines.iter().map(|machine| &machine.facts);

@@ -15,8 +15,9 @@ use crate::contexts::{Contexts, Reach};
 use crate::output::{self, FormatArg};
 use crate::ssh::Destination;
 use anyhow::{Context, Result, ensure};
-use api::model::{ClusterId, Diagnosis};
+use api::model::{ClusterId, Command, Diagnosis};
 use api::proto::{GetUnlockKeyRequest, InitRequest, InspectClusterRequest, UpdateClusterRequest};
+use api::{message, warning};
 use ipnet::Ipv4Net;
 
 /// Install clusterd on machines, and make them a cluster
@@ -133,7 +134,7 @@ pub async fn run(args: Args) -> Result<u8> {
     note_overridden_context();
     if !is_healthy {
         output::note(
-            "the cluster is set up, but has a fault; correct it, then run `clusterctl doctor`",
+            message!("the cluster is set up, but has a fault"; "correct it, then run {command}" => doctor()),
         );
     }
     Ok(u8::from(!is_healthy))
@@ -157,9 +158,9 @@ async fn give_name(manager: &Client, name: &str, is_chosen: bool) {
     };
     if let Err(error) = give.await {
         let reason = crate::exit::one_line(&error);
-        board::print(format_args!(
-            "Warning: the cluster has no name: {reason}; give it one with `clusterctl cluster update --name NAME`"
-        ));
+        board::print(
+            warning!("the cluster has no name: {reason}"; "give it one with {command}" => set_name()),
+        );
     }
 }
 
@@ -176,7 +177,11 @@ async fn resume(args: &Args, machines: &[Machine]) -> Result<Vec<NodeRow>> {
     let info = facts::daemon_info(&client).await?;
     ensure!(
         info.role == "manager",
-        "{name} is already a worker of a cluster; take it out with `clusterctl machine rm`, or `clusterctl leave` on it"
+        message!(
+            "{name} is already a worker of a cluster";
+            "take it out with {command}," => any_machine_rm();
+            "or {command} on it" => leave()
+        )
     );
     let nodes = cluster::nodes(&client)
         .await
@@ -214,9 +219,17 @@ async fn resume(args: &Args, machines: &[Machine]) -> Result<Vec<NodeRow>> {
                 .is_some_and(|pool| Some(pool.trunc()) != spec.gateway_pool),
         ),
     ];
-    grow::refuse(differing.iter().filter(|(_, differs)| *differs).map(|(option, _)| {
-        format!("{name} already has a cluster with another {option}; leave the option out, and see `clusterctl help cluster update`")
-    }))?;
+    grow::refuse(
+        differing
+            .iter()
+            .filter(|(_, differs)| *differs)
+            .map(|(option, _)| {
+                message!(
+                    "{name} already has a cluster with another {option}";
+                    "leave the option out, and see {command}" => cluster_help()
+                )
+            }),
+    )?;
     Ok(nodes)
 }
 
@@ -259,5 +272,5 @@ pub async fn doctor(manager: &Machine) -> Result<Diagnosis> {
     );
     let read = async { anyhow::Ok(serde_json::from_str(&session.run(&script).await?)?) };
     read.await
-        .context("all is done, but `clusterctl doctor` has failed")
+        .context(format!("all is done, but {} has failed", Command::doctor()))
 }

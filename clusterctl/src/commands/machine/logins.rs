@@ -11,6 +11,7 @@ use crate::exit;
 use crate::host::Host;
 use crate::ssh::Destination;
 use anyhow::{Result, anyhow, ensure};
+use api::message;
 use api::model::{NodeId, Role};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -152,8 +153,11 @@ impl Logins {
             let facts = &machine.facts;
             ensure!(
                 facts.daemon.is_some(),
-                "node {name} isn't healthy: no clusterd service runs on {}; start it, and see `journalctl -u clusterd` there; {cure}",
-                facts.name
+                message!(
+                    "node {name} isn't healthy: no clusterd service runs on {}", facts.name;
+                    "start it, and see {command} there" => daemon_log();
+                    "{cure}"
+                )
             );
             let is_node = facts.member().is_some_and(|member| member.node == row.node.id);
             ensure!(is_node, "the machine {} isn't node {name}; {cure}", facts.name);

@@ -62,7 +62,7 @@ fn own_offer() -> Result<Offer> {
     let printed = String::from_utf8_lossy(&output.stdout);
     ensure!(
         printed.split_whitespace().nth(1) == Some(release),
-        "{shown} isn't version {release}, as this clusterctl is; take both from one release, or give --packages"
+        "{shown} isn't version {release}, as this clusterctl is; take both from one version, or give --packages"
     );
     Ok(Offer {
         version: Version::parse(release).context("this program has an invalid version")?,
@@ -192,7 +192,7 @@ fn read_verified(path: &Path) -> Result<(Vec<u8>, String)> {
         };
         let (listed, _) = entries.find(|(_, name)| is_own(name)).with_context(|| {
             format!(
-                "{} is not listed in SHA256SUMS; remove the file, or get the list of its release",
+                "{} is not listed in SHA256SUMS; remove the file, or get the list of its version",
                 path.display()
             )
         })?;

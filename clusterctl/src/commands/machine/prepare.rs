@@ -8,6 +8,8 @@ use crate::contexts::Contexts;
 use crate::output;
 use crate::ssh::Destination;
 use anyhow::Result;
+use api::message;
+use api::model::Command;
 
 /// Install clusterd on machines without making them nodes, as `clusterctl restore` needs
 #[derive(Debug, clap::Args)]
@@ -30,10 +32,7 @@ pub async fn run(args: Args) -> Result<()> {
     let machines = grow::connect(&args.hosts).await?;
     let nodes = machines.iter().filter(|it| it.facts.member().is_some());
     grow::refuse(nodes.map(|node| {
-        format!(
-            "{} belongs to a cluster; for a new release, use `clusterctl machine upgrade`",
-            node.facts.name
-        )
+        message!("{} belongs to a cluster", node.facts.name; "for a new version, use {command}" => machine_upgrade())
     }))?;
     let before = Contexts::load()?;
     // A new name: an existing context of this address may still lead to the other managers of its cluster.
@@ -52,10 +51,10 @@ pub async fn run(args: Args) -> Result<()> {
     })?;
     init::note_overridden_context();
     output::line(format!(
-        "clusterd runs on {}, without a cluster.\nThe context {context} leads to {}, and is the current one. \
-         To return to the previous one, run `clusterctl context use {}`.",
+        "clusterd runs on {}, without a cluster.\nThe context {context} leads to {}, and is the current one. To return to the \
+         previous one, run {}.",
         output::join(&args.hosts),
         args.hosts[0],
-        before.current()
+        Command::context_use(before.current())
     ))
 }

@@ -15,6 +15,7 @@ use crate::ssh::quote;
 use anyhow::{Context, Result, ensure};
 use api::model::{Availability, NodeId};
 use api::proto::{self, ListTasksRequest, PlanDrainRequest, UpdateNodeRequest};
+use api::warning;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -50,7 +51,7 @@ pub struct Args {
     /// Shell command that runs as root on each machine before its reboot
     #[arg(long, value_name = "COMMAND")]
     run: Option<String>,
-    /// Reboot although tasks that move have volumes without a name, whose files stay behind
+    /// Reboot although tasks that move have anonymous volumes, whose files stay behind
     #[arg(long)]
     force: bool,
     /// Name the services that would pause, and change nothing
@@ -146,9 +147,9 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
                 .await
                 .is_err()
             {
-                board::print(format_args!(
-                    "Warning: node {name} may still be drained; `clusterctl node update --availability active {name}` ends that"
-                ));
+                board::print(
+                    warning!("node {name} may still be drained"; "{command} ends that" => node_activate(&name)),
+                );
             }
             let left = nodes.iter().filter(|row| left.contains(&row.node.id));
             let left = Vec::from_iter(left.map(|row| &*row.node.description.hostname));
@@ -211,7 +212,7 @@ async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
     );
     ensure!(
         lines.is_empty(),
-        "these tasks write to volumes without a name, and would start empty on another node:\n  {}\n  give those paths named \
+        "these tasks write to anonymous volumes, and would start empty on another node:\n  {}\n  give those paths named \
          volumes, or leave their files behind with --force",
         lines.join("\n  ")
     );
@@ -305,7 +306,7 @@ async fn take_turn(
     }
     let manager = &fleet.members[0];
     if let Some(problem) = dns::leave(&manager.client, &row.node, "reboot", line).await? {
-        super::board::print(format_args!("Warning: {problem}"));
+        super::board::print(problem.into_warning());
     }
     // Several volumes may move as one.
     while let Some(switch) = effects(&manager.client, row, left).await?.switches.first() {
@@ -354,8 +355,8 @@ async fn take_turn(
         .follow_clusterctl("rebalance", Some(line))
         .await
     {
-        board::print(format_args!(
-            "Warning: the tasks were not spread: {}",
+        board::print(warning!(
+            "the tasks were not spread: {}",
             exit::one_line(&error)
         ));
     }

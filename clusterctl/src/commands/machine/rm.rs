@@ -10,8 +10,9 @@ use crate::commands::rows::NodeRow;
 use crate::contexts::{Contexts, Target};
 use crate::output::FormatArg;
 use anyhow::{Context, Result, ensure};
-use api::model::{NodeState, Role};
+use api::model::{Command, NodeState, Role};
 use api::proto::{LeaveRequest, PlanDrainRequest, RemoveNodeRequest};
+use api::{message, warning};
 
 /// First release that moves volumes.
 const MOVES_VOLUMES: &str = "0.2.0";
@@ -30,7 +31,7 @@ pub struct Args {
     /// Node for the volumes [default: the suitable one with the fewest tasks]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
-    /// Remove the node although it has data that can't move: folders, and volumes without a name
+    /// Remove the node although it has data that can't move: folders, and anonymous volumes
     #[arg(long)]
     force: bool,
     /// Longest time to wait for tasks [default: 300]
@@ -51,8 +52,10 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
     let row = cluster::find_machine(&client, &nodes, &args.node).await?;
     ensure!(
         nodes.len() > 1,
-        "node {} is the only one, and the cluster ends without it; to end the cluster, run `clusterctl leave --force` on it",
-        row.node.description.hostname
+        message!(
+            "node {} is the only one, and the cluster ends without it", row.node.description.hostname;
+            "to end the cluster, run {command} on it" => leave_force()
+        )
     );
     check_removal(&client, &row, args.force).await?;
     let mut options = String::new();
@@ -77,7 +80,8 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
 /// Returns the remark that a node's logs end with it.
 pub fn logs_notice(name: &str) -> String {
     format!(
-        "The logs on {name} don't move: once it is removed, `clusterctl logs` lacks their lines."
+        "The logs on {name} don't move: once it is removed, {} lacks their lines.",
+        Command::any_logs()
     )
 }
 
@@ -114,7 +118,7 @@ pub async fn remove(
         .filter(|other| other.node.id != id && other.node.spec.role == Role::Manager && cluster::is_ready(other))
         .min_by_key(|other| Some(other.node.id) != logins.context_node())
         .or(successor)
-        .with_context(|| format!("no other node is ready to manage the cluster without {name}; see `clusterctl node ls`"))?;
+        .with_context(|| message!("no other node is ready to manage the cluster without {name}"; "see {command}" => node_ls()))?;
     let mut machines = logins.open(&[row, stays]).await?;
     let (machine, manager) = (&machines[0], &machines[1]);
     logins.store(client, &machines).await?;
@@ -130,7 +134,10 @@ pub async fn remove(
     drained.with_context(|| {
         let promoted = successor.map_or_else(String::new, |row| {
             let other = &row.node.description.hostname;
-            format!(" ({other} is now a manager too; `clusterctl node demote {other}` undoes that)")
+            format!(
+                " ({other} is now a manager too; {} undoes that)",
+                Command::node_demote(other)
+            )
         });
         format!("node {name} stays in the cluster{promoted}, because it can't be drained")
     })?;
@@ -164,7 +171,11 @@ fn check(row: &NodeRow, nodes: &[NodeRow]) -> Result<()> {
 
     ensure!(
         row.node.status.state != NodeState::Down,
-        "node {name} is down, so its volumes can't move; start it, or give it up with `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`"
+        message!(
+            "node {name} is down, so its volumes can't move";
+            "start it,";
+            "or give it up with {command} or {command}" => machine_replace(&name, "NEW"), node_rm_force(&name)
+        )
     );
     for other in nodes
         .iter()
@@ -173,9 +184,10 @@ fn check(row: &NodeRow, nodes: &[NodeRow]) -> Result<()> {
         let node = &other.node.description;
         ensure!(
             Version::parse(&node.version) >= Version::parse(MOVES_VOLUMES),
-            "node {} has clusterd {}, which can't move volumes; run `clusterctl machine upgrade` first",
-            node.hostname,
-            node.version
+            message!(
+                "node {} has clusterd {}, which can't move volumes", node.hostname, node.version;
+                "run {command} first" => machine_upgrade()
+            )
         );
     }
     Ok(())
@@ -218,7 +230,7 @@ async fn leave(machine: &Machine, manager: &Client, row: &NodeRow) -> Result<()>
         .with_context(|| format!("node {name} is drained, but can't leave"))?
         .into_inner();
     for problem in &left.problems {
-        board::print(format_args!("Warning: on {name}: {problem}"));
+        board::print(warning!("on {name}: {problem}"));
     }
     if !left.advice.is_empty() {
         board::print(&left.advice);
@@ -239,7 +251,7 @@ async fn leave(machine: &Machine, manager: &Client, row: &NodeRow) -> Result<()>
         Ok(())
     });
     removed.await.with_context(|| {
-        format!("{name} has left, but is still listed; run `clusterctl node rm --force {name}`")
+        message!("{name} has left, but is still listed"; "run {command}" => node_rm_force(&name))
     })
 }
 

@@ -203,7 +203,7 @@ impl Session {
                 .iter()
                 .any(|it| text.starts_with(it));
             match stays || !crate::screen::is_brief() || (status.is_none() && text.ends_with('.')) {
-                true => board::print(text),
+                true => board::print(api::earlier::read(text)),
                 false => status.unwrap_or(&self.line).show_on_terminal(text),
             }
         };

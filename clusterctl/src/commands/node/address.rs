@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::follow;
 use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
+use api::model::Command;
 use api::proto::{DaemonInfo, GetInfoRequest, SetNodeAddressRequest, UpdateSelfRequest};
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,8 @@ pub async fn update(client: &Client, update: &Update) -> Result<()> {
     }
     if update.manager.is_some() {
         bail!(
-            "--manager works only for the machine on which clusterctl runs: run `clusterctl node update --manager ... self` on {}",
+            "--manager works only for the machine on which clusterctl runs: run {} on {}",
+            Command::any_node_manager(),
             update.node
         );
     }

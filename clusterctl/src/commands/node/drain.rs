@@ -7,6 +7,7 @@ use crate::exit::{self, Interrupted};
 use crate::output;
 use crate::screen;
 use anyhow::{Result, bail};
+use api::message;
 use api::model::Availability;
 use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePlace};
 use std::collections::BTreeSet;
@@ -41,7 +42,7 @@ pub struct Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let named = super::named(client, vec![args.node.clone()]).await?;
     let Some(row) = super::fetch(client, named).await?.pop() else {
-        bail!("no node {:?}; see `clusterctl node ls`", args.node);
+        bail!(message!("no node {:?}", args.node; "see {command}" => node_ls()));
     };
     let (id, name) = (row.node.id.to_string(), &row.node.description.hostname);
     if args.plan {
@@ -91,7 +92,7 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
 pub async fn announce(client: &Client, node: &str) {
     let plan = plan(client, node).await.unwrap_or_default();
     for line in plan.waits.iter().chain(&plan.stops) {
-        screen::remark(format_args!("Warning: {line}"));
+        screen::remark(api::earlier::read(line).into_warning());
     }
 }
 

@@ -5,6 +5,8 @@ use crate::commands::volume::restore::{outcome, until_ended};
 use crate::follow;
 use crate::output;
 use anyhow::{Result, bail};
+use api::message;
+use api::model::Command;
 use api::model::data_title;
 use api::proto::{RestoreStep, ResumeRestoreRequest, VolumePlace};
 
@@ -14,25 +16,27 @@ use api::proto::{RestoreStep, ResumeRestoreRequest, VolumePlace};
 /// If data is left; the error lists it.
 pub async fn restore(client: &Client, start_empty: Vec<String>) -> Result<()> {
     let resume = async {
-        Ok(
-            "The running restores continue, and `clusterctl restore --resume` starts the others"
-                .into(),
-        )
+        Ok(format!(
+            "The running restores continue, and {} starts the others",
+            Command::restore_resume()
+        ))
     };
     let left = follow::interruptible("", rounds(client, start_empty)).await;
     let left = follow::or_undo(left, resume).await?;
     if left.is_empty() {
-        return output::line(
-            "No service waits for data. To watch them start, run `clusterctl service ls`.",
-        );
+        return output::line(format!(
+            "No service waits for data. To watch them start, run {}.",
+            Command::service_ls()
+        ));
     }
     output::line("Not restored:")?;
     left.iter()
         .try_for_each(|line| output::line(format!("  {line}")))?;
-    bail!(
-        "the cluster runs, but some services wait for their data. Remove the obstacles and run `clusterctl restore --resume`; \
-         with --start-empty VOLUME, the services of that volume start without its data"
-    )
+    bail!(message!(
+        "the cluster runs, but some services wait for their data.";
+        "Remove the obstacles and run {command}" => restore_resume();
+        "with --start-empty VOLUME, the services of that volume start without its data"
+    ))
 }
 
 /// Returns a line for each copy that is left.

@@ -5,6 +5,8 @@ use crate::client::Client;
 use crate::commands::recovery;
 use crate::{output, time};
 use anyhow::{Context, Result, ensure};
+use api::message;
+use api::model::Command;
 use api::model::Repository;
 use api::proto::restore_input::Input;
 use api::proto::{GetInfoRequest, RecoverDone, RestoreInput, RestoreSource, RestoreStart};
@@ -24,8 +26,10 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     );
     ensure!(
         info.cluster_id.is_empty(),
-        "this machine belongs to a cluster: continue a restore with `clusterctl restore --resume`, or use a machine that \
-         belongs to none"
+        message!(
+            "this machine belongs to a cluster:";
+            "continue a restore with {command}, or use a machine that belongs to none" => restore_resume()
+        )
     );
     let mut secrets = match location.starts_with("s3:") {
         true => args.bucket.keys()?,
@@ -59,18 +63,24 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     output::line(summary(&done.context("can't restore the cluster")?)?)?;
     output::line(match args.rehearse {
         true => {
-            "This is a rehearsal: the cluster calls no former machine, sends no alerts and saves no scheduled backups. Its \
-             services and scheduled jobs run with the real secrets. End it with `clusterctl leave --force`."
+            format!(
+                "This is a rehearsal: the cluster calls no former machine, sends no alerts and saves no scheduled backups. Its \
+                 services and scheduled jobs run with the real secrets. End it with {}.",
+                Command::leave_force()
+            )
         }
         false => {
-            "Its schedules continue, and remove no snapshot from before the restore; `clusterctl repository prune \
-             --snapshot` does that."
+            format!(
+                "Its schedules continue, and remove no snapshot from before the restore; {} does that.",
+                Command::any_repository_prune()
+            )
         }
     })?;
     if args.no_data {
-        return output::line(
-            "Services with data wait. Join the other machines, then run `clusterctl restore --resume`.",
-        );
+        return output::line(format!(
+            "Services with data wait. Join the other machines, then run {}.",
+            Command::restore_resume()
+        ));
     }
     data::restore(client, Vec::new()).await
 }
@@ -93,9 +103,10 @@ fn summary(done: &RecoverDone) -> Result<String> {
             output::join(&done.known)
         ));
     }
-    lines.push(
-        "To add machines, run `clusterctl machine add`, or `clusterctl join-token` for the way by hand."
-            .into(),
-    );
+    lines.push(format!(
+        "To add machines, run {}, or {} for the way by hand.",
+        Command::any_machine_add(),
+        Command::any_join_token()
+    ));
     Ok(lines.join("\n"))
 }

@@ -152,7 +152,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
     output::line("")?;
     match reply.nodes.is_empty() {
-        true => output::line(api::model::NO_ROUTE_NODE_NOTE)?,
+        true => output::line(api::model::no_route_node_note())?,
         false => output::line(format!("Served by: {}", output::join(&reply.nodes)))?,
     }
     // The routes of a host share its certificate.

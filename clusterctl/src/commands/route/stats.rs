@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use api::proto::{Requests, RouteStats, RouteStatsRequest};
 use api::requests::{format_latency, rounded};
 use api::text::format_timestamp;
+use api::warning;
 use serde::Serialize;
 
 const WEEK_S: i64 = 7 * 24 * 3_600;
@@ -127,8 +128,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
     if !stats.missing.is_empty() {
         let names = few(stats.missing.iter().map(String::as_str));
-        remark(format_args!(
-            "Warning: the requests of {names} are missing: a node sends none while it is down, runs an earlier release, or has --no-history"
+        remark(warning!(
+            "the requests of {names} are missing: a node sends none while it is down, runs an earlier version, or has --no-history"
         ));
     }
     Ok(())

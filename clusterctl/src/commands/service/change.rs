@@ -11,8 +11,9 @@ use crate::commands::{level, route, wait};
 use crate::credentials::RegistryAuthArg;
 use crate::output;
 use anyhow::{Context, Result, ensure};
+use api::message;
 use api::model::{
-    LEVEL, NetworkSpec, PinnedImage, PullPolicy, RestartCondition, Service, StackService,
+    Command, LEVEL, NetworkSpec, PinnedImage, PullPolicy, RestartCondition, Service, StackService,
 };
 use api::proto::{
     CreateNetworkRequest, ListServicesRequest, PutServiceRequest, RollbackServiceRequest,
@@ -189,7 +190,7 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
         .wait(
             client,
             vec![name.clone()],
-            &format!("`clusterctl service rm {name}` removes the service"),
+            &format!("{} removes the service", Command::service_rm(&name)),
         )
         .await
 }
@@ -268,7 +269,7 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
     if !args.lists.route.is_empty() {
         route::announce(client, &name).await;
     }
-    let undo = format!("`clusterctl service rollback {name}` undoes the change");
+    let undo = format!("{} undoes the change", Command::service_rollback(&name));
     args.common.wait(client, vec![name], &undo).await
 }
 
@@ -284,7 +285,7 @@ pub async fn restart(client: &Client, args: Restart) -> Result<()> {
             let name = &service.spec.name;
             ensure!(
                 service.spec.schedule.is_none(),
-                "service {name} runs on a schedule; `clusterctl service run {name}` runs it now"
+                message!("service {name} runs on a schedule"; "{command} runs it now" => service_run(&name))
             );
             service.spec.template.force += 1;
             let policy = service.spec.template.container.pull_policy;
@@ -309,7 +310,7 @@ pub async fn rollback(client: &Client, args: Rollback) -> Result<()> {
         .into_inner();
     let name = Service::try_from(service)?.spec.name;
     output::line(&name)?;
-    let undo = format!("`clusterctl service rollback {name}` undoes the change");
+    let undo = format!("{} undoes the change", Command::service_rollback(&name));
     args.common.wait(client, vec![name], &undo).await
 }
 

@@ -1,7 +1,7 @@
 //! `clusterctl service inspect --pretty`
 
 use crate::commands::rows::ServiceRow;
-use crate::output::{self, bytes};
+use crate::output::{self};
 use crate::time::{format_interval_ms, format_timestamp};
 use api::model::{ContainerSpec, HealthCheck, MountSource, Resources, ServiceSpec, UpdatePolicy};
 
@@ -123,7 +123,7 @@ fn resources(text: &mut Text, resources: &Resources) {
             format!("{}.{:03} cores", milli / 1000, milli % 1000)
         })
     };
-    let memory = |count: Option<u64>| count.map_or_else(String::new, bytes);
+    let memory = |count: Option<u64>| count.map_or_else(String::new, api::text::memory);
     text.line("CPU limit", cores(resources.nano_cpus_max));
     text.line("Memory limit", memory(resources.memory_bytes_max));
     text.line("CPU reserved", cores(resources.nano_cpus_reserved));

@@ -1,6 +1,7 @@
 //! Values of `--route`, `--route-add` and `--route-rm`. Pure.
 
 use anyhow::{Context, Result, bail, ensure};
+use api::message;
 use api::model::{Route, ServiceSpec};
 use serde_json::{Map, Value, json};
 
@@ -48,8 +49,7 @@ pub fn merge(spec: &mut ServiceSpec, new: Vec<Route>, removed: &[String]) -> Res
             .url();
         let Some(at) = spec.routes.iter().position(|route| route.url() == url) else {
             bail!(
-                "service {} has no route {url}; see `clusterctl route ls`",
-                spec.name
+                message!("service {} has no route {url}", spec.name; "see {command}" => route_ls())
             );
         };
         spec.routes.remove(at);

@@ -7,6 +7,7 @@ use crate::output;
 use crate::screen;
 use crate::time::{ago, format_duration, format_timestamp, parse_interval_ms};
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::{JobRun, JobRunState, Overlap, Schedule, Service, ServiceSpec};
 use api::proto::{ListServicesRequest, ListTasksRequest, RunJobRequest};
 
@@ -105,11 +106,10 @@ pub async fn run(client: &Client, name: &str, detach: bool, format: output::Form
         output::json(&run)?;
     }
     match run.state {
-        JobRunState::Failed | JobRunState::Stopped => bail!(
-            "run {number} of job {name} {}: {}; see `clusterctl service logs {name}`",
-            run.state.as_str(),
-            run.message
-        ),
+        JobRunState::Failed | JobRunState::Stopped => bail!(message!(
+            "run {number} of job {name} {}: {}", run.state.as_str(), run.message;
+            "see {command}" => service_logs(&name)
+        )),
         _ if is_json => Ok(()),
         JobRunState::Running => output::line(format!("Run {number} of job {name} has started.")),
         JobRunState::Succeeded => output::line(format!("Run {number} of job {name} succeeded.")),

@@ -5,7 +5,7 @@ use crate::commands::deploy::plan;
 use crate::output::{self, FormatArg};
 use crate::time::ago;
 use anyhow::{Result, anyhow};
-use api::model::{FailureCause, ReleasePhase, ReleaseResult, Timestamp};
+use api::model::{Command, FailureCause, ReleasePhase, ReleaseResult, Timestamp};
 use api::proto::{
     CompareReleasesRequest, ListReleasesReply, ListReleasesRequest, ReleaseImage, ReleaseRow,
 };
@@ -140,11 +140,17 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         ]
     })?;
     match rows.first() {
-        None => eprintln!("Stack {name} has no releases until `clusterctl deploy` changes it."),
+        None => eprintln!(
+            "Stack {name} has no releases until {} changes it.",
+            Command::deploy()
+        ),
         Some(newest) if newest.result == ReleaseResult::Failed => {
             let is_applied = newest.phase.is_none_or(|it| it >= ReleasePhase::Switching);
             let back = history.rollback_to.filter(|_| is_applied).map(|number| {
-                format!("; `clusterctl stack rollback {name}` returns to release {number}")
+                format!(
+                    "; {} returns to release {number}",
+                    Command::stack_rollback(name)
+                )
             });
             let (number, reason) = (newest.number, newest.reason);
             let back = back.unwrap_or_default();

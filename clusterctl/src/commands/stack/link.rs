@@ -9,7 +9,9 @@ use crate::output;
 use crate::screen::remark;
 use crate::time::parse_interval_ms;
 use anyhow::{Context, Result, anyhow, ensure};
+use api::model::Command;
 use api::proto::{Confidential, LinkStackRequest, SyncStackRequest};
+use api::warning;
 use std::io::{IsTerminal, stdin};
 use std::path::{Path, PathBuf};
 
@@ -112,8 +114,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .iter()
         .filter(|it| it.contains(".dkr.ecr."))
     {
-        remark(format!(
-            "Warning: a login for {registry} expires after 12 hours, and commits that need an image from there then fail; repeat this command from a scheduled job"
+        remark(warning!(
+            "a login for {registry} expires after 12 hours, and commits that need an image from there then fail";
+            "repeat this command from a scheduled job"
         ));
     }
     let texts = [
@@ -179,9 +182,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         reply = client.uploads().link_stack(request).await?.into_inner();
     }
     if !reply.dropped.is_empty() {
-        remark(format!(
-            "Warning: --env-file replaces all stored variables, so the stack no longer has {}; to keep them, add them to the file and repeat the command",
-            output::join(&reply.dropped)
+        remark(warning!(
+            "--env-file replaces all stored variables, so the stack no longer has {}", output::join(&reply.dropped);
+            "to keep them, add them to the file and repeat the command"
         ));
     }
     let shown = output::join(&reply.host_keys);
@@ -208,12 +211,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         ))?;
     }
     output::line(format!(
-        "Stack {stack} follows {}. `clusterctl stack source {stack}` shows its webhook and its runs.",
-        settings.url
+        "Stack {stack} follows {}. {} shows its webhook and its runs.",
+        settings.url,
+        Command::stack_source(Some(stack))
     ))?;
     if row.source.is_paused {
         return output::line(format!(
-            "It is paused until `clusterctl stack resume {stack}`."
+            "It is paused until {}.",
+            Command::stack_resume(stack)
         ));
     }
     if args.detach || !row.source.is_forced {

@@ -9,7 +9,7 @@ use crate::output::{self, Format};
 use crate::screen;
 use crate::{terminal, time};
 use anyhow::{Result, ensure};
-use api::model::{LEVEL, LEVEL_0_5, short_snapshot};
+use api::model::{LEVEL, LEVEL_0_5, Message, short_snapshot};
 use api::proto::{DeployStackReply, RollbackStackRequest};
 
 /// Return the services, jobs and routes of a stack to an earlier release
@@ -100,7 +100,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let number = done.restores.unwrap_or_default();
     if args.plan {
         eprintln!("Rollback of stack {name} to release {number}:");
-        done.notes.iter().for_each(screen::remark);
+        done.remarks().iter().for_each(screen::remark);
         return plan::show(&done.changes, args.format.unwrap_or_default());
     }
     report.changes(&done, &[], notices).await;
@@ -132,7 +132,7 @@ fn describe_data(planned: &DeployStackReply) {
             "Not restored, because the release has no backup of it: {name}."
         ));
     }
-    let warnings = planned.notes.iter().filter(|it| it.starts_with("Warning"));
+    let warnings = planned.remarks().into_iter().filter(Message::is_warning);
     warnings.for_each(screen::print);
     screen::print(
         "The services that can reach this data stop meanwhile. The present data is set aside.",

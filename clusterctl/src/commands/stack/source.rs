@@ -5,6 +5,7 @@ use crate::commands::rows::convert_rows;
 use crate::output::{self, Format, FormatArg};
 use crate::time::{ago, format_interval_ms};
 use anyhow::{Context, Result, bail, ensure};
+use api::message;
 use api::model::{RunResult, SourceRun, SourceSettings, StackSource};
 use api::proto::{SourceName, SourceOutputRequest, SourceRow, SyncStackRequest};
 use serde::Serialize;
@@ -152,7 +153,7 @@ async fn one(client: &Client, stack: &str) -> Result<Row> {
         rows = fetch(client, stack).await;
     }
     rows?.pop().with_context(|| {
-        format!("stack {stack} has no source; `clusterctl stack link {stack} URL` gives it one")
+        message!("stack {stack} has no source"; "{command} gives it one" => stack_link(&stack, Some("URL")))
     })
 }
 
@@ -235,6 +236,7 @@ fn show(row: &Row, format: Format) -> Result<()> {
         return output::json(&shown);
     }
     let settings = shown.settings;
+    let no_hook = format!("none until {}", api::model::Command::set_dashboard());
     let lines = [
         ("URL:", &*settings.url),
         ("Branch:", &settings.branch),
@@ -246,12 +248,7 @@ fn show(row: &Row, format: Format) -> Result<()> {
         ("Interval:", &format_interval_ms(settings.interval_ms)),
         ("Newer images:", &settings.pull_schedule),
         ("Deploy key:", shown.deploy_key),
-        (
-            "Webhook:",
-            shown
-                .hook_url
-                .unwrap_or("none until `clusterctl cluster update --dashboard https://NAME`"),
-        ),
+        ("Webhook:", shown.hook_url.unwrap_or(&no_hook)),
         ("Its secret:", shown.hook_secret.unwrap_or_default()),
         ("State:", shown.state),
         ("Problem:", shown.failure),
@@ -327,9 +324,7 @@ async fn print_output(client: &Client, stack: &str, number: u64) -> Result<Sourc
             .into_iter()
             .find(|run| run.number == number);
         let run = run.with_context(|| {
-            format!(
-                "stack {stack} has no run {number}; `clusterctl stack source {stack}` lists them"
-            )
+            message!("stack {stack} has no run {number}"; "{command} lists them" => stack_source(Some(stack)))
         })?;
         // A new leader repeats the run.
         if std::mem::replace(&mut holder, run.manager) != run.manager {
@@ -347,7 +342,9 @@ async fn print_output(client: &Client, stack: &str, number: u64) -> Result<Sourc
         std::io::stderr().write_all(&data)?;
         offset += data.len() as u64;
         match (data.is_empty(), has_ended) {
-            (true, true) if offset == 0 && !run.reason.is_empty() => bail!(run.reason),
+            (true, true) if offset == 0 && !run.reason.is_empty() => {
+                bail!(api::earlier::read(&run.reason))
+            }
             (true, true) => return Ok(run),
             (true, false) => tokio::time::sleep(POLL).await,
             (false, _) => {}

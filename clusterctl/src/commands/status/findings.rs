@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::commands::{service, tasks};
 use anyhow::Result;
-use api::findings::{of_earlier_release, of_text, of_update, sort};
+use api::findings::{of_earlier_release, of_update, sort};
 use api::model::{Finding, FindingKind, Severity, Subject, Task};
 use api::proto::{ClusterStatus, DaemonInfo, ListServicesRequest, ListTasksRequest};
 use rpc::now;
@@ -45,9 +45,10 @@ pub async fn all(
         }));
     }
     let this_node = Subject::node(api::convert::node_id(&info.node_id)?, &info.hostname);
-    let warnings = info.warnings.iter();
     found.extend(
-        warnings.map(|text| of_text(&this_node, Severity::Warning, FindingKind::Daemon, text)),
+        info.remarks()
+            .iter()
+            .map(|it| this_node.finding_of(Severity::Warning, FindingKind::Daemon, it, "")),
     );
     sort(&mut found);
     Ok(found)

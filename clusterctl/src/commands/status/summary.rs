@@ -2,7 +2,7 @@
 
 use super::report::Report;
 use api::findings::{Problem, counts, groups, problems};
-use api::model::{Health, Severity};
+use api::model::{Command, Health, Severity};
 use api::text::plural;
 
 /// Most notes in a short status.
@@ -92,7 +92,10 @@ pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) 
                 "  Its settings were last backed up {}.",
                 crate::time::ago(at, jiff::Timestamp::now())
             ),
-            None => "  Its settings have no backup: see `clusterctl backup --help`".into(),
+            None => format!(
+                "  Its settings have no backup: see {}",
+                Command::backup_help()
+            ),
         });
         lines.extend(
             notes
@@ -104,8 +107,9 @@ pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) 
     left_out.extend(notes.iter().skip(shown).map(|it| it.severity));
     if !left_out.is_empty() {
         lines.push(format!(
-            "For more about {}: `clusterctl status --verbose`",
-            counts(left_out)
+            "For more about {}: {}",
+            counts(left_out),
+            Command::status_verbose()
         ));
     }
     lines

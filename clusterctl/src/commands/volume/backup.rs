@@ -70,7 +70,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let saved = saved.context("clusterd sent no result")?;
     saved.notes.iter().for_each(output::note);
     for warning in &saved.warnings {
-        screen::remark(format_args!("Warning: {warning}"));
+        screen::remark(api::earlier::read(warning).into_warning());
     }
     let mut row = Row::from(saved.snapshot.unwrap_or_default());
     row.repository = saved.repository;

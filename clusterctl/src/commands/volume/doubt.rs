@@ -5,6 +5,7 @@ use crate::terminal;
 use anyhow::{Context, Result, ensure};
 use api::model::DataCopy;
 use api::proto::{Candidates, RestoreVolumeRequest};
+use api::warning;
 use rpc::remarks::{InDoubt, candidates};
 use std::io::{IsTerminal, stderr, stdin};
 use tonic::{Request, Response, Status};
@@ -18,7 +19,10 @@ fn treatment() -> InDoubt {
 
 /// Prints the doubt, and returns the copies.
 fn explain(candidates: Candidates) -> Result<Vec<DataCopy>> {
-    eprintln!("Warning: {}.", api::text::printable(&candidates.doubt));
+    eprintln!(
+        "{}",
+        warning!("{}.", api::text::printable(&candidates.doubt))
+    );
     let copies = candidates.copies.into_iter().map(DataCopy::try_from);
     Ok(copies.collect::<Result<_, _>>()?)
 }
@@ -65,7 +69,11 @@ pub async fn confirm<R: Clone, T>(
         Err(status) => explain(candidates(&status).ok_or(status)?)?,
     };
     for copy in copies {
-        eprintln!("  {}: {}", copy.describe(rpc::now()), copy.command(name));
+        eprintln!(
+            "  {}: {}",
+            copy.describe(rpc::now()),
+            copy.command(name).line()
+        );
     }
     eprint!("{question} [y/N] ");
     ensure!(

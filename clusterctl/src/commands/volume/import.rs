@@ -5,6 +5,7 @@ use crate::commands::image::archive;
 use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result};
+use api::message;
 use flate2::bufread::MultiGzDecoder;
 use futures_util::StreamExt;
 use rpc::chunks::{self, Chunks};
@@ -65,9 +66,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .flat_map(|row| &row.nodes)
         .any(|on| on.hostname == done.node && on.condition.is_some())
     {
-        output::note(format!(
-            "tasks keep their copy on another node; to switch, stop them and run `clusterctl volume forget {}`",
-            done.name
+        output::note(message!(
+            "tasks keep their copy on another node";
+            "to switch, stop them and run {command}" => volume_forget(None, &done.name)
         ));
     }
     output::line(format!("Volume {} is on node {}.", done.name, done.node))

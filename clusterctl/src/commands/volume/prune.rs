@@ -8,12 +8,13 @@ use crate::output::{self, bytes, plural};
 use crate::screen;
 use anyhow::Result;
 use api::proto::RemoveVolumeRequest;
+use api::warning;
 use std::io::{self, Write};
 
 /// Remove unused volumes from all nodes, with their files
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Volumes without a name need no pruning: they are removed with their service, or set aside if a deploy leaves them behind. Named volumes are removed only with --all, \
+Anonymous volumes need no pruning: they are removed with their service, or set aside if a deploy leaves them behind. Named volumes are removed only with --all, \
 unless a service uses them, even one without running tasks.
 
 Examples:
@@ -43,9 +44,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let (mut rows, silent) = fetch(client, Vec::new()).await?;
     rows.retain(|row| row.matches(&filters));
     for node in silent {
-        screen::remark(format_args!(
-            "Warning: the volumes of node {} are kept: {}",
-            node.hostname, node.trouble
+        screen::remark(warning!(
+            "the volumes of node {} are kept: {}",
+            node.hostname,
+            node.trouble
         ));
     }
     let unused: Vec<Unused> = rows

@@ -5,6 +5,7 @@ use crate::commands::{node, wait};
 use crate::follow;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::{Context, Result, bail};
+use api::model::Command;
 use api::proto::{MoveStatus, MoveStep, VolumePlace};
 use serde::Serialize;
 use std::time::Instant;
@@ -150,8 +151,8 @@ pub async fn follow(
     let undo = match promotion(&status) {
         Some(promotion) => format!("the volume has the copy from {}", promotion.instant()),
         None => format!(
-            "`clusterctl volume move {} {}` moves back",
-            place.name, status.from
+            "{} moves back",
+            Command::volume_move(None, &place.name, &status.from)
         ),
     };
     let running = wait::users_running(client, &status.services, timeout, &undo).await;

@@ -7,7 +7,8 @@ use crate::follow;
 use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::{Context, Result, bail};
-use api::model::{aside_origin, short_snapshot};
+use api::message;
+use api::model::{Command, Message, aside_origin, short_snapshot};
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
 
@@ -154,7 +155,7 @@ pub async fn follow(
     timeout: wait::TimeoutArg,
 ) -> Result<RestoreStatus> {
     let status = until_done(client, name, first).await?;
-    let undo = "`clusterctl volume ls` shows the replaced data";
+    let undo = &format!("{} shows the replaced data", Command::volume_ls());
     let running = wait::users_running(client, &status.services, timeout, undo).await;
     running.with_context(|| format!("the data is restored on node {}", status.node))?;
     Ok(status)
@@ -183,7 +184,7 @@ pub async fn until_done(
     let status = follow::or_undo(until_ended(client, &place, first).await, cancel).await?;
     if step(&status) == RestoreStep::Undone {
         let reason = status.state.unwrap_or_default().message;
-        bail!("the restore was undone, and no data was replaced: {reason}");
+        bail!(Message::from(reason).after("the restore was undone, and no data was replaced: "));
     }
     Ok(status)
 }
@@ -200,11 +201,11 @@ pub async fn until_ended(
         let status = match first.take() {
             Some(status) => status,
             None => (client.control().get_restore(place.clone()).await)
-                .context("can't follow the restore; see `clusterctl volume ls`")?
+                .context(message!("can't follow the restore"; "see {command}" => volume_ls()))?
                 .into_inner(),
         };
         if id(&status) != own {
-            bail!("the restore has ended, and another one has begun; see `clusterctl volume ls`");
+            bail!(message!("the restore has ended, and another one has begun"; "see {command}" => volume_ls()));
         }
         if matches!(step(&status), RestoreStep::Done | RestoreStep::Undone) {
             return Ok(Some(status));

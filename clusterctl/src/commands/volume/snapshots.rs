@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::output::{self, FormatArg};
 use crate::time;
 use anyhow::{Result, ensure};
+use api::model::Command;
 use api::model::short_snapshot;
 use api::proto::{ListSnapshotsRequest, VolumeSnapshot};
 use serde::Serialize;
@@ -114,8 +115,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let troubles = reply.troubles.join("; ");
     ensure!(troubles.is_empty(), "the list is incomplete: {troubles}");
     if let Some(name) = args.volume.filter(|_| rows.is_empty() && !args.quiet) {
-        output::note(format_args!(
-            "{name} has no snapshots. Names begin with that of their stack; `clusterctl volume snapshots` lists all."
+        output::note(format!(
+            "{name} has no snapshots. Names begin with that of their stack; {} lists all.",
+            Command::volume_snapshots(None)
         ));
     }
     Ok(())

@@ -58,7 +58,7 @@ pub async fn show(
         found
             .iter()
             .take(LINES_MAX)
-            .for_each(|it| screen::remark(format_args!("warning: {}", it.text())));
+            .for_each(|it| screen::warn(it.message()));
         return Ok(());
     }
     for problem in api::findings::problems(&found, true) {

@@ -4,8 +4,10 @@ use crate::client::Client;
 use crate::commands::rows::ServiceRow;
 use crate::output::few;
 use crate::progress::Progress;
+use api::message;
 use api::model::{
-    RELEASE_PATIENCE_MS, Reason, ReleasePhase, ServiceProgress, ServiceStage as Stage, TaskId,
+    Message, RELEASE_PATIENCE_MS, Reason, ReleasePhase, ServiceProgress, ServiceStage as Stage,
+    TaskId,
 };
 use api::proto::{LogsRequest, ReleaseRow};
 use std::collections::BTreeSet;
@@ -62,15 +64,15 @@ impl Screen {
         }
     }
 
-    fn print_once(&mut self, text: &str) {
-        if !text.is_empty() && self.printed.insert(text.to_owned()) {
+    fn print_once(&mut self, text: &Message) {
+        if !text.is_empty() && self.printed.insert(text.to_string()) {
             self.progress.print(text);
         }
     }
 
     /// Shows the leader's work for a release, or else its services.
     pub fn show_release(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) {
-        release.notes.iter().for_each(|it| self.print_once(it));
+        release.remarks().iter().for_each(|it| self.print_once(it));
         match release.known_phase() {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring)
                 if release.activity.is_empty() => {}
@@ -101,12 +103,14 @@ impl Screen {
                 .update
                 .as_ref()
                 .filter(|it| !it.state.has_ended());
-            let why = update.map_or("", |it| &it.message);
-            if matches!(
-                Reason::of(why),
-                Some(Reason::StoppedFirst | Reason::AwaitsReplicas)
-            ) {
-                self.print_once(&format!("{name}: {why}"));
+            let is_told = |why: &&Message| {
+                matches!(
+                    why.reason(),
+                    Some(Reason::StoppedFirst | Reason::AwaitsReplicas)
+                )
+            };
+            if let Some(why) = update.map(|it| &it.message).filter(is_told) {
+                self.print_once(&message!("{name}: {why}"));
             }
             // The error repeats the text of a failure.
             if progress.stage != Stage::Failed && !row.service.is_halted() {

@@ -10,10 +10,13 @@ use crate::follow;
 use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::{
-    Cure, FailureCause, ReleaseResult, START_TIME_MS, ServiceStage as Stage, UpdateState,
+    Command, Cure, FailureCause, Message, ReleaseResult, START_TIME_MS, ServiceStage as Stage,
+    UpdateState,
 };
 use api::proto::{ListRoutesRequest, ListServicesRequest, ReleaseRow};
+use api::wire::Marked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -175,8 +178,8 @@ impl Waiting<'_> {
                 // A user who is limited to some stacks gets no reason.
                 let reason = match (release.reason.as_str(), culprit) {
                     ("", Some(row)) => progress_of(row).text,
-                    ("", None) => release.label(),
-                    (reason, _) => reason.to_owned(),
+                    ("", None) => release.label().into(),
+                    _ => reason_of(release),
                 };
                 let advice = match release.failure().unwrap_or_default() {
                     cause if cause != FailureCause::Image && release.is_retried => {
@@ -190,7 +193,7 @@ impl Waiting<'_> {
             ReleaseResult::Replaced => {
                 bail!(self.failure(
                     None,
-                    vec![format!(
+                    vec![message!(
                         "another change has replaced release {}",
                         release.number
                     )]
@@ -232,7 +235,7 @@ impl Waiting<'_> {
                 "the update of {name} has failed, and its configuration before is in use again: {}",
                 undone.message
             );
-            bail!(self.failure(Some(row), vec![text]));
+            bail!(self.failure(Some(row), vec![text.into()]));
         }
         let has_failed = match progress.stage {
             Stage::Retrying => false,
@@ -305,7 +308,7 @@ impl Waiting<'_> {
         {
             bail!(self.failure(
                 rows.iter().find(|it| it.service.spec.name == route.service),
-                vec![text]
+                vec![text.into()]
             ));
         }
         self.screen.show_wait(&text, trial.ready_ms);
@@ -328,20 +331,16 @@ impl Waiting<'_> {
                     release.activity
                 ),
                 None => format!("some services are not ready after {seconds} s: {names}"),
-            },
+            }
+            .into(),
         ];
         let reasons = open.iter().map(|row| match progress_of(row) {
             it if it.text.is_empty() && it.surplus > 0 => {
-                format!("a task of {} has not stopped yet", row.service.spec.name)
+                message!("a task of {} has not stopped yet", row.service.spec.name)
             }
             it => it.text,
         });
-        let mut reasons = Vec::from_iter(
-            release
-                .map(|it| it.reason.clone())
-                .into_iter()
-                .chain(reasons),
-        );
+        let mut reasons = Vec::from_iter(release.map(reason_of).into_iter().chain(reasons));
         reasons.retain(|it| !it.is_empty());
         reasons.dedup();
         facts.extend(reasons.into_iter().take(REASONS_MAX));
@@ -350,7 +349,7 @@ impl Waiting<'_> {
             .filter(|it| it.service.proven.is_some() && it.running > 0);
         let outdated = Vec::from_iter(outdated.map(|it| it.service.spec.name.as_str()));
         facts.extend((!outdated.is_empty()).then(|| {
-            format!(
+            message!(
                 "the earlier tasks of {} keep running",
                 few(outdated.iter().copied())
             )
@@ -366,35 +365,41 @@ impl Waiting<'_> {
     }
 
     /// Returns an error that ends with the way back, or else with the way to the reason.
-    fn failure(&self, row: Option<&ServiceRow>, mut facts: Vec<String>) -> Failure {
+    fn failure(&self, row: Option<&ServiceRow>, facts: Vec<Message>) -> Failure {
         // The scheduler's reasons have their own advice, which `status` puts in order.
         let is_advised = row.is_some_and(|it| progress_of(it).cause == FailureCause::NoNode)
-            && facts.iter().any(|it| it.contains('`'));
-        let command = |purpose, verb, row: &ServiceRow| {
-            Cure::new(
-                purpose,
-                format!("clusterctl service {verb} {}", row.service.spec.name),
-            )
+            && facts.iter().any(Message::has_command);
+        let command = |purpose, command: fn(&str) -> Command, row: &ServiceRow| {
+            Cure::new(purpose, command(&row.service.spec.name))
         };
         let cure = match row.filter(|_| !is_advised) {
             Some(row)
                 if row.service.proven.is_some()
                     && !row.service.update.iter().any(|it| it.state.is_rollback()) =>
             {
-                command("to go back to its earlier configuration", "rollback", row)
+                command(
+                    "to go back to its earlier configuration",
+                    Command::service_rollback,
+                    row,
+                )
             }
             Some(row) if progress_of(row).failed_task.is_some() => {
-                command("to read all its output", "logs", row)
+                command("to read all its output", Command::service_logs, row)
             }
-            Some(row) => command("to see its tasks", "ps", row),
-            None if is_advised => {
-                for fact in facts.iter_mut().filter(|it| *it != self.wait.undo) {
-                    fact.truncate(fact.find("; ").unwrap_or(fact.len()));
-                }
-                Cure::new("to see the ways out", "clusterctl status")
-            }
-            None => Cure::new("to see the state of the cluster", "clusterctl status"),
+            Some(row) => command("to see its tasks", Command::service_ps, row),
+            None if is_advised => Cure::new("to see the ways out", Command::status()),
+            None => Cure::new("to see the state of the cluster", Command::status()),
         };
-        Failure { facts, cure }
+        let facts = facts
+            .iter()
+            .map(|it| if is_advised { it.cause() } else { it }.to_owned());
+        Failure {
+            facts: facts.collect(),
+            cure,
+        }
     }
+}
+
+fn reason_of(release: &ReleaseRow) -> Message {
+    Message::from_wire(release.reason.clone(), release.reason_marks.clone())
 }

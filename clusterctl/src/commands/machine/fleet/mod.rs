@@ -13,6 +13,7 @@ use crate::exit;
 use anyhow::{Context, Result, anyhow, ensure};
 use api::model::{NodeId, Role};
 use api::proto::{GetStatusRequest, GetUnlockKeyRequest, InspectClusterRequest, UnlockRequest};
+use api::{message, warning};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -84,7 +85,11 @@ impl Fleet {
             let node = cluster::find(&client, name).await?.node;
             ensure!(
                 node.spec.role == Role::Worker,
-                "--skip can't leave out node {name}, because it is a manager, and managers must not run an earlier version than workers; to skip it, make it a worker first: `clusterctl node demote {name}`"
+                message!(
+                    "--skip can't leave out node {name}, because it is a manager, and managers must not run an earlier version than \
+                     workers";
+                    "to skip it, make it a worker first: {command}" => node_demote(&name)
+                )
             );
             skipped.insert(node.id);
         }
@@ -138,8 +143,9 @@ impl Fleet {
         let healthy = self.wait_healthy(Duration::ZERO).await;
         let short = healthy.with_context(|| format!("no node was {}", self.participle))?;
         for (name, running) in &short {
-            board::print(format_args!(
-                "Warning: service {name} already lacks tasks, with {running} running; the command stops only if it loses more"
+            board::print(warning!(
+                "service {name} already lacks tasks, with {running} running";
+                "the command stops only if it loses more"
             ));
         }
         self.short_before = Some(short);
@@ -206,7 +212,7 @@ impl Fleet {
                 }
                 ensure!(
                     !info.manager.is_empty(),
-                    "it has no connection to a manager; see `journalctl -u clusterd` on it"
+                    message!("it has no connection to a manager"; "see {command} on it" => daemon_log())
                 );
                 Ok(())
             });

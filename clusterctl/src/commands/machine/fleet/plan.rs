@@ -2,7 +2,8 @@
 
 use crate::commands::machine::cluster::is_ready;
 use crate::commands::rows::NodeRow;
-use api::model::NodeId;
+use api::message;
+use api::model::{Message, NodeId};
 use api::proto::ClusterStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ pub fn problem(
     status: &ClusterStatus,
     skipped: &BTreeSet<NodeId>,
     short_before: Option<&Short>,
-) -> Option<String> {
+) -> Option<Message> {
     let of_node = |row: &NodeRow| {
         let name = &row.node.description.hostname;
         let reason = match &row.node.status.message {
@@ -41,16 +42,17 @@ pub fn problem(
             message if message.is_empty() => "its heartbeats are missing",
             message => message,
         };
-        Some(format!("node {name} isn't healthy: {reason}"))
+        Some(message!("node {name} isn't healthy: {reason}"))
     };
     let behind = || {
         let manager = status
             .managers
             .iter()
             .find(|manager| manager.lag > LAG_MAX)?;
-        Some(format!(
+        Some(message!(
             "node {} isn't healthy: it is {} changes behind the leader",
-            manager.hostname, manager.lag
+            manager.hostname,
+            manager.lag
         ))
     };
     let lost_tasks = || {
@@ -61,9 +63,9 @@ pub fn problem(
                 .is_none_or(|had| service.running < *had)
         })?;
         let (name, running, wanted) = (&service.name, service.running, service.wanted);
-        Some(format!(
-            "service {name} runs {running} of {wanted} tasks; see `clusterctl service ps {name}`"
-        ))
+        Some(
+            message!("service {name} runs {running} of {wanted} tasks"; "see {command}" => service_ps(&name)),
+        )
     };
     let mut nodes = nodes.iter().filter(|row| !skipped.contains(&row.node.id));
     nodes.find_map(of_node).or_else(behind).or_else(lost_tasks)

@@ -15,10 +15,11 @@ use crate::commands::rows::NodeRow;
 use crate::commands::{Errors, volume};
 use crate::contexts::Target;
 use crate::output::{Format, FormatArg};
-use crate::ssh::{Destination, quote};
+use crate::ssh::Destination;
 use crate::terminal;
 use anyhow::{Context, Result, bail, ensure};
-use api::model::{Labels, NodeId, NodeState, Role};
+use api::message;
+use api::model::{Command, Labels, NodeId, NodeState, Role};
 use api::proto::{
     ListRepositoriesRequest, MoveStep, PlanDrainRequest, RemoveNodeRequest, UpdateNodeRequest,
     VolumePlace,
@@ -45,7 +46,7 @@ pub struct Args {
     /// Don't ask: the node that is down is off for good, and its volumes without a copy start empty
     #[arg(short, long)]
     yes: bool,
-    /// Replace a node that works although it has data that can't move: folders, and volumes without a name
+    /// Replace a node that works although it has data that can't move: folders, and anonymous volumes
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -223,8 +224,7 @@ async fn settled(client: &Client, former: &Former) -> Result<Option<NodeRow>> {
             row.as_ref().is_none_or(
                 |row| cluster::is_ready(row) || row.node.status.state == NodeState::Down
             ),
-            "node {} is neither ready nor down; see `clusterctl status`",
-            former.hostname
+            message!("node {} is neither ready nor down", former.hostname; "see {command}" => status())
         );
         Ok(row)
     })
@@ -358,20 +358,20 @@ async fn continue_volumes(
                 .iter()
                 .any(|(_, other)| other == name))
         };
-        let verb = match source {
-            Source::Standby { node, .. } => format!("promote --node {}", quote(node)),
-            Source::Backup { repository, .. } => format!("restore --from {}", quote(repository)),
-            Source::Nothing => "forget".into(),
+        let command = match source {
+            Source::Standby { node, .. } => Command::volume_promote(Some(node), name),
+            Source::Backup { repository, .. } => Command::volume_restore_from(repository, name),
+            Source::Nothing => Command::volume_forget(None, name),
             // The diagnosis has the steps for a dump.
             Source::Dump { .. } | Source::Unused => continue,
         };
         if cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
             let outcome = manager
                 .session
-                .follow_clusterctl(&format!("volume {verb} {}", quote(name)), None)
+                .follow_clusterctl(command.line().trim_start_matches("clusterctl "), None)
                 .await;
             if outcome.is_err() && cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
-                errors.add(outcome.with_context(|| format!("`clusterctl volume {verb} {name}`")));
+                errors.add(outcome.context(command));
             }
         }
     }

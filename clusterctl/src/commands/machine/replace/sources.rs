@@ -4,6 +4,7 @@ use crate::commands::volume::rows::{OnNode, VolumeRow};
 use crate::time;
 use api::model::DataCopy;
 use api::proto::CopyKind;
+use api::warning;
 use std::fmt;
 
 /// In the order in which they are used: a promotion or a restore takes the other volumes of its services along.
@@ -86,10 +87,8 @@ pub fn doubts(volumes: &[VolumeRow], node: &str) -> Vec<String> {
         else {
             continue;
         };
-        lines.push(format!(
-            "Warning: {}. To choose another copy afterwards:",
-            candidates.doubt
-        ));
+        lines
+            .push(warning!("{}. To choose another copy afterwards:", candidates.doubt).to_string());
         let copies = candidates
             .copies
             .iter()
@@ -98,7 +97,7 @@ pub fn doubts(volumes: &[VolumeRow], node: &str) -> Vec<String> {
             format!(
                 "  {}: {}",
                 it.describe(rpc::now()),
-                it.command(&volume.name)
+                it.command(&volume.name).line()
             )
         }));
     }

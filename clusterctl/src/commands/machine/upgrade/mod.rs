@@ -20,6 +20,7 @@ use crate::output::{self, FormatArg};
 use anyhow::{Context, Result, bail};
 use api::model::{EXCLUSIVE_LEASE_MS, NodeId, seconds_text};
 use api::proto::ListServicesRequest;
+use api::warning;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 
@@ -200,8 +201,8 @@ async fn warn_of_short_leases(manager: &Client) -> Result<()> {
             .lease_ms()
             .filter(|ms| *ms < EXCLUSIVE_LEASE_MS)
         {
-            board::print(format_args!(
-                "Warning: service {} has a lease of {}, from stop_after or x-standby: a slower restart of clusterd stops its tasks",
+            board::print(warning!(
+                "service {} has a lease of {}, from stop_after or x-standby: a slower restart of clusterd stops its tasks",
                 spec.name,
                 seconds_text(lease_ms)
             ));

@@ -156,6 +156,12 @@ impl Route {
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
+    /// Returns true if both routes have the same host and path.
+    #[must_use]
+    pub fn is_at(&self, other: &Self) -> bool {
+        (&self.host, &self.path) == (&other.host, &other.path)
+    }
+
     /// Returns the ports that the route needs on the nodes.
     #[must_use]
     pub fn node_ports(&self) -> &'static [u16] {

@@ -43,10 +43,37 @@ impl State {
         release.filter(|it| self.is_unproven(it))
     }
 
+    /// Returns the last release of a service's stack that has worked, while a later one has not.
+    #[must_use]
+    pub fn worked_release(&self, service: &Service) -> Option<&Release> {
+        let mut earlier = self.applied_releases(&self.unproven(service)?.stack);
+        earlier.find(|it| it.result == ReleaseResult::Succeeded)
+    }
+
+    /// Returns true if a change by hand has given the service that made a release fail a configuration that works.
+    #[must_use]
+    pub fn is_mended(&self, release: &Release) -> bool {
+        let is_mended = |service: &Arc<Service>| {
+            service
+                .update
+                .iter()
+                .any(|it| it.state == UpdateState::Completed)
+                && !release.has(&service.spec.name, &service.spec.template)
+        };
+        let mut updates = self
+            .services_of_stack(&release.stack)
+            .flat_map(|it| &it.update);
+        release.result == ReleaseResult::Failed
+            && self
+                .service_by_name(&release.culprit)
+                .is_some_and(is_mended)
+            && updates.all(|it| it.state.has_ended())
+    }
+
     /// Returns true until an applied release has worked. If a change by hand has replaced it, that change has to work.
     pub(super) fn is_unproven(&self, release: &Release) -> bool {
         if release.result != ReleaseResult::Replaced {
-            return release.result != ReleaseResult::Succeeded;
+            return release.result != ReleaseResult::Succeeded && !self.is_mended(release);
         }
         let mut earlier = self.applied_releases(&release.stack);
         let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
@@ -63,10 +90,10 @@ impl State {
         &'a self,
         service: &Service,
     ) -> impl Iterator<Item = (&'a ServiceSpec, &'a Route)> + use<'a> {
-        let worked = self.unproven(service).and_then(|it| {
-            (self.applied_releases(&it.stack)).find(|it| it.result == ReleaseResult::Succeeded)
-        });
-        let specs = worked.into_iter().flat_map(|it| &it.services);
+        let specs = self
+            .worked_release(service)
+            .into_iter()
+            .flat_map(|it| &it.services);
         specs.flat_map(|spec| spec.routes.iter().map(move |route| (spec, route)))
     }
 
@@ -74,7 +101,6 @@ impl State {
     /// another address, and guarded ones, whose paths a shorter route or a wildcard would open.
     #[must_use]
     pub fn kept_routes(&self) -> Vec<(&Service, &Route)> {
-        let is_same = |a: &Route, b: &Route| (&a.host, &a.path) == (&b.host, &b.path);
         let mut kept: Vec<(&Service, &Route)> = Vec::new();
         for service in self.routed_services() {
             let routes = &service.spec.routes;
@@ -82,7 +108,7 @@ impl State {
                 let is_guarded =
                     !old.allow.is_empty() || old.basic_auth.is_some() || old.forward_auth.is_some();
                 let is_covered = routes.iter().any(|it| it.covers(old));
-                let is_added = |new: &Route| !spec.routes.iter().any(|old| is_same(old, new));
+                let is_added = |new: &Route| !spec.routes.iter().any(|old| old.is_at(new));
                 let is_replaced = spec.name == service.spec.name && routes.iter().any(is_added);
                 let is_free = || {
                     let ports = self.route_ports();
@@ -91,9 +117,11 @@ impl State {
                         .map(|it| it.0)
                         .chain(kept.iter().map(|it| it.1));
                     let dashboard = &self.route_settings().dashboard;
-                    old.node_ports().iter().all(|port| ports.contains(port))
+                    old.node_ports()
+                        .iter()
+                        .all(|port| ports.contains(port) || !self.is_published(*port))
                         && dashboard.iter().all(|it| it.host != old.host)
-                        && !all.any(|it| is_same(it, old))
+                        && !all.any(|it| it.is_at(old))
                 };
                 if (is_replaced || (is_guarded && is_covered)) && is_free() {
                     kept.push((self.service_by_name(&spec.name).unwrap_or(service), old));
@@ -101,6 +129,12 @@ impl State {
             }
         }
         kept
+    }
+
+    fn is_published(&self, port: u16) -> bool {
+        let mut on_hosts = self.services.values().flat_map(|it| &it.spec.ports);
+        self.ingress_port_holder(Protocol::Tcp, port).is_some()
+            || on_hosts.any(|it| (it.protocol, it.published) == (Protocol::Tcp, port))
     }
 
     /// Returns [`Self::routes`] and [`Self::kept_routes`].

@@ -142,6 +142,7 @@ pub fn single(
     service.spec.variables.0 = None;
     plan.service(name, &service, &ids, &mut new_id);
     plan.finish_routes(state, [name].into_iter());
+    plan.carry_routes(state, name);
     if let Some(service) = plan.state.service_by_name(name) {
         plan.problems.extend(
             scheduled_jobs::dependency_problems(&plan.state, service)

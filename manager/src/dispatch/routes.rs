@@ -2,6 +2,7 @@
 
 use super::view::receives_traffic;
 use api::convert;
+use api::model::ReleaseResult;
 use api::model::{
     Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Route, Service, ServiceSpec,
     Task, proxy_endpoint,
@@ -63,10 +64,19 @@ impl RouteTables {
 
     /// Returns true if an event may change the routes of a node.
     pub fn concerns(event: &Event, state: &State) -> bool {
+        // The end of any service's update may prove such a release.
+        let has_open_release = |service: &Service| {
+            let mut last = service
+                .spec
+                .stack
+                .iter()
+                .flat_map(|it| state.applied_releases(it).take(1));
+            last.any(|it| it.result != ReleaseResult::Succeeded)
+        };
         let has_routes = |service: &Arc<Service>| {
             !service.spec.routes.is_empty()
                 || state.leaving(service).is_some()
-                || (state.unproven(service).is_some() && state.routes().next().is_some())
+                || (has_open_release(service) && state.routes().next().is_some())
                 || state.checkers().any(|it| it.id == service.id)
         };
         let is_used = || state.routes().next().is_some();
@@ -162,15 +172,20 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     let settings = state.route_settings();
     let mut routes = Vec::new();
     for (service, route) in in_force(state) {
+        let servers = servers(state, service, route);
         let mut served = ServedRoute {
             service: service.spec.name.clone(),
-            backends: (servers(state, service, route).iter())
+            backends: servers
+                .iter()
                 .filter_map(|(task, route)| backend(state, route, task))
                 .collect(),
             ..ServedRoute::default()
         };
-        let route = &guarded(state, service, route);
-        let sent = served.route.insert(route.into());
+        let mut route = guarded(state, service, route);
+        if let Some((_, version)) = servers.first() {
+            (route.strip_path, route.task_https) = dialect(version, &route);
+        }
+        let sent = served.route.insert((&route).into());
         if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
             sent.wait_ms = Some(0);
         }
@@ -205,7 +220,32 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
 /// Returns the routes of all services, and those that stay until a release has worked.
 fn in_force(state: &State) -> Vec<(&Service, &Route)> {
     let all = state.routes_in_force();
-    Vec::from_iter(all.filter_map(|(route, service)| Some((service?, route))))
+    let all = all.filter_map(|(route, service)| Some((service?, route)));
+    Vec::from_iter(
+        all.map(|(service, route)| redirected(state, service, route).unwrap_or((service, route))),
+    )
+}
+
+/// Returns the route that a redirect replaces, with its service, until the release has worked. The target may never answer.
+fn redirected<'a>(
+    state: &'a State,
+    service: &Service,
+    route: &Route,
+) -> Option<(&'a Service, &'a Route)> {
+    let mut worked = state.worked_routes(service);
+    let (spec, old) = worked.find(|it| route.redirect.is_some() && is_same(it.1, route))?;
+    let former = state.service_by_name(&spec.name)?;
+    let is_reached = former.spec.served_routes().next().is_some() && old.https == route.https;
+    is_reached.then_some((former, old))
+}
+
+/// Returns `strip_path` and `task_https` for the requests of a route to a task whose version of it is `version`.
+fn dialect(version: &Route, route: &Route) -> (bool, bool) {
+    let strips = match version.covers(route) {
+        true => version.strip_path && version.path == route.path,
+        false => route.strip_path,
+    };
+    (strips, version.task_https)
 }
 
 /// Returns the service from which a release has moved a route, with its configuration and route before, until that release works.
@@ -215,15 +255,14 @@ pub(crate) fn moved_from<'a>(
     route: &Route,
 ) -> Option<(&'a Service, &'a ServiceSpec, &'a Route)> {
     let own = state.unproven(service)?.service(&service.spec.name)?;
-    let (spec, old) = state
-        .worked_routes(service)
-        .find(|it| is_same(it.1, route))?;
+    let old = covering(state.worked_routes(service).map(|it| it.1), route)?;
+    let (spec, old) = state.worked_routes(service).find(|it| it.1 == old)?;
     let former = state.service_by_name(&spec.name)?;
     (own.routes.contains(route) && former.id != service.id).then_some((former, spec, old))
 }
 
 fn is_same(old: &Route, route: &Route) -> bool {
-    old.redirect.is_none() && (&old.host, &old.path) == (&route.host, &route.path)
+    old.redirect.is_none() && old.is_at(route)
 }
 
 /// Returns the one of `routes` that would get the requests for `route`, unless it is a redirect.
@@ -249,6 +288,21 @@ pub(crate) fn servers<'a>(
     service: &'a Service,
     route: &'a Route,
 ) -> Vec<(&'a Task, &'a Route)> {
+    let mut all = candidates(state, service, route);
+    // A proxy treats all tasks of a route alike, so the first that has the route's own settings decides.
+    let of_tasks = || all.iter().map(|it| dialect(it.1, route));
+    let chosen = of_tasks()
+        .find(|it| *it == dialect(route, route))
+        .or(of_tasks().next());
+    all.retain(|it| Some(dialect(it.1, route)) == chosen);
+    all
+}
+
+fn candidates<'a>(
+    state: &'a State,
+    service: &'a Service,
+    route: &'a Route,
+) -> Vec<(&'a Task, &'a Route)> {
     if route.redirect.is_some() {
         return Vec::new();
     }
@@ -262,14 +316,20 @@ pub(crate) fn servers<'a>(
     // An update may change the image, its port and its URLs together. A task gets only the requests that its version got.
     let worked = || state.worked_routes(service);
     let version = |task: &Task| {
+        let mut released = worked().filter(|it| it.0.name == service.spec.name && runs(task, it.0));
         if state.is_current(service, task) {
-            return Some(successor(state, service, route));
+            // A task that the release leaves alone keeps its port, because its node may have missed the trial.
+            let known = released.find(|it| is_same(it.1, route)).map(|it| it.1);
+            return known.or(Some(successor(state, service, route)));
         }
+        // The release comes first: it also has the later changes by hand.
         let proven = state.fallback(service).map(|it| &it.spec);
-        let released = worked().map(|it| it.0);
-        let released = released.filter(|it| it.name == service.spec.name);
         let earlier = service.previous.as_deref().into_iter().chain(proven);
-        match earlier.chain(released).find(|it| runs(task, it)) {
+        match released
+            .map(|it| it.0)
+            .chain(earlier)
+            .find(|it| runs(task, it))
+        {
             Some(earlier) => covering(earlier.routes.iter(), route),
             None => Some(route),
         }
@@ -300,27 +360,35 @@ pub(crate) fn servers<'a>(
 fn guarded(state: &State, service: &Service, route: &Route) -> Route {
     let worked = covering(state.worked_routes(service).map(|it| it.1), route).into_iter();
     let served = servers(state, service, route).into_iter().map(|it| it.1);
-    let earlier = Vec::from_iter(worked.chain(served));
+    let earlier = Vec::from_iter(worked.chain(served.filter(|it| *it != route)));
     let mut route = route.clone();
     for old in earlier {
-        if !admits_no_more(&route.allow, &old.allow) {
-            route.allow.clone_from(&old.allow);
-        }
+        route.allow = narrowed(&route.allow, &old.allow);
         route.basic_auth = route.basic_auth.or_else(|| old.basic_auth.clone());
         route.forward_auth = route.forward_auth.or_else(|| old.forward_auth.clone());
     }
     route
 }
 
-/// Returns true if each client that the list `new` allows is allowed by `old`. An empty list allows all.
-fn admits_no_more(new: &[String], old: &[String]) -> bool {
-    let subnets = |list: &[String]| {
-        let parsed = list.iter().filter_map(|subnet| subnet.parse().ok());
-        IpNet::aggregate(&parsed.collect())
+/// Returns the clients that both lists allow, or those of `old` if there is none. An empty list allows all.
+fn narrowed(new: &[String], old: &[String]) -> Vec<String> {
+    let within = |list: &[String], outer: &[String]| {
+        let subnets = IpNet::aggregate(&outer.iter().filter_map(|it| it.parse().ok()).collect());
+        let is_within = |it: &&String| {
+            it.parse()
+                .is_ok_and(|it: IpNet| subnets.iter().any(|subnet| subnet.contains(&it)))
+        };
+        Vec::from_iter(
+            list.iter()
+                .filter(|it| outer.is_empty() || is_within(it))
+                .cloned(),
+        )
     };
-    let (new, old) = (subnets(new), subnets(old));
-    let is_allowed = |subnet| old.iter().any(|outer| outer.contains(subnet));
-    old.is_empty() || (!new.is_empty() && new.iter().all(is_allowed))
+    let mut both = within(new, old);
+    both.extend(Vec::from_iter(
+        within(old, new).into_iter().filter(|it| !both.contains(it)),
+    ));
+    if both.is_empty() { old.to_vec() } else { both }
 }
 
 fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {

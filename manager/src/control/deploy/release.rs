@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::refusal::{OLD_MANAGER, Refusal};
+use api::model::Route;
 use api::model::{
     LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
     ReleaseResult, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
@@ -137,11 +138,33 @@ impl Plan {
             ..Release::default()
         };
         // Such as Docker's client, `service update`, or an earlier version of clusterd.
-        let is_unrecorded = last
-            .is_none_or(|last| last.result == ReleaseResult::Succeeded && before.has_left(last));
+        let is_unrecorded = last.is_none_or(|last| {
+            (last.result == ReleaseResult::Succeeded && before.has_left(last))
+                || before.is_mended(last)
+        });
         let is_needed = is_unrecorded && !self.is_new && !found.services.is_empty();
         let found = is_needed.then(|| closed(before, &found, self.at)).flatten();
         given_up.into_iter().chain(found).collect()
+    }
+
+    /// Gives the last working release the routes that a command changes by hand while a later one has not worked. Those routes
+    /// then hold for the old tasks at once, and after a rollback.
+    pub(super) fn carry_routes(&mut self, before: &State, name: &str) {
+        let (Some(old), Some(new)) = (
+            before.service_by_name(name),
+            self.state.service_by_name(name),
+        ) else {
+            return;
+        };
+        let is_of_routes =
+            old.spec.routes != new.spec.routes && old.spec.template == new.spec.template;
+        let Some(mut worked) = before.worked_release(old).filter(|_| is_of_routes).cloned() else {
+            return;
+        };
+        for spec in worked.services.iter_mut().filter(|it| it.name == name) {
+            carry(&old.spec.routes, &new.spec.routes, &mut spec.routes);
+        }
+        self.push(self.state.put_record(&worked.record_name(), worked));
     }
 
     /// Adds an operation before all others. A release's result decides which configuration of a job a rollback restores.
@@ -192,6 +215,34 @@ impl Plan {
         let stack = release.stack.clone();
         self.push(put(before, release));
         self.ops.extend(surplus(&self.state, &stack));
+    }
+}
+
+/// Repeats the change from the routes `old` to `new` in those of an earlier version.
+fn carry(old: &[Route], new: &[Route], earlier: &mut Vec<Route>) {
+    let at = |routes: &[Route], route: &Route| routes.iter().position(|it| it.is_at(route));
+    earlier.retain(|route| at(old, route).is_none() || at(new, route).is_some());
+    let program = |it: &Route| {
+        (
+            it.port,
+            it.strip_path,
+            it.task_https,
+            it.health_path.clone(),
+        )
+    };
+    for mut route in new.iter().filter(|it| !old.contains(it)).cloned() {
+        let own = at(earlier, &route).map(|place| earlier.remove(place));
+        // The earlier program may need other settings, unless the change is about them.
+        let is_kept = at(old, &route).is_some_and(|place| program(&old[place]) == program(&route));
+        if let Some(own) = own.filter(|_| is_kept) {
+            (
+                route.port,
+                route.strip_path,
+                route.task_https,
+                route.health_path,
+            ) = program(&own);
+        }
+        earlier.push(route);
     }
 }
 

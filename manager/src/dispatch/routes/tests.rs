@@ -2,7 +2,7 @@ use crate::dispatch::core::Core;
 use crate::testing::{self, apply, cluster_state, running_on};
 use api::model::{
     Certificate, LEVEL, NetworkAttachment, NetworkId, NodeId, Release, ReleasePhase, ReleaseResult,
-    Role, Route, RouteSettings, ServiceId,
+    Role, Route, RouteSettings, ServiceId, ServiceSpec, UpdateState,
 };
 use api::proto::Assignments;
 use api::state::{Op, State};
@@ -307,4 +307,168 @@ fn a_kept_route_leads_to_new_tasks_at_their_port() {
     let mut state = updating(&old, &new, ReleaseResult::Deploying);
     running_on(&mut state, 3, 2, 2, 2, &[(1, 7)]);
     assert_eq!(served(&state), ["b.test [81]", "a.test [80, 81]"]);
+}
+
+#[test]
+fn only_clients_of_both_lists_get_in_until_a_release_has_worked() {
+    let list = |text: &str| Vec::from_iter(text.split_whitespace().map(|it| format!("10.{it}")));
+    for (old, new, expected) in [
+        ("1.0.0/16 2.0.0/16", "1.0.0/16 3.0.0/16", "1.0.0/16"),
+        (
+            "1.0.0/16 2.2.0/24",
+            "1.1.0/24 2.0.0/16",
+            "1.1.0/24 2.2.0/24",
+        ),
+        ("1.0.0/16", "3.0.0/16", "1.0.0/16"),
+    ] {
+        let [old, new] = [old, new].map(|it| {
+            [Route {
+                allow: list(it),
+                ..route("a.test", 80)
+            }]
+        });
+        let mut state = updating(&old, &new, ReleaseResult::Failed);
+        running_on(&mut state, 3, 2, 2, 2, &[(1, 7)]);
+        assert_eq!(
+            served(&state),
+            [format!("a.test [80, 80]{}", list(expected).concat())]
+        );
+    }
+}
+
+#[test]
+fn an_old_task_is_spoken_to_as_in_its_version() {
+    let old = Route {
+        path: "/api".into(),
+        ..route("a.test", 80)
+    };
+    let new = Route {
+        strip_path: true,
+        task_https: true,
+        port: 443,
+        ..old.clone()
+    };
+    let sent = |state: &State| {
+        let routes = super::table(state, false).unwrap().routes;
+        let own = routes
+            .into_iter()
+            .find(|it| it.service == "blog_web")
+            .unwrap();
+        (
+            own.route.map(|it| (it.strip_path, it.task_https)).unwrap(),
+            served(state),
+        )
+    };
+    let mut state = updating(&[old], &[new], ReleaseResult::Failed);
+    assert_eq!(
+        sent(&state),
+        ((false, false), vec!["a.test/api [80]".into()])
+    );
+    running_on(&mut state, 3, 2, 2, 2, &[(1, 7)]);
+    assert_eq!(
+        sent(&state),
+        ((true, true), vec!["a.test/api [443]".into()])
+    );
+}
+
+#[test]
+fn an_old_address_answers_by_itself_until_the_release_has_worked() {
+    let old = [route("a.test", 80)];
+    let redirect = Route {
+        redirect: Some(Default::default()),
+        ..route("a.test", 0)
+    };
+    let moved = updating(
+        &old,
+        &[route("b.test", 80), redirect],
+        ReleaseResult::Failed,
+    );
+    assert_eq!(served(&moved), ["b.test []", "a.test [80]"]);
+
+    // No other route needs the port of HTTPS.
+    let plain = Route {
+        https: false,
+        ..route("b.test", 80)
+    };
+    let mut state = updating(&old, &[plain], ReleaseResult::Failed);
+    let settings = state.put_record("", api::model::RouteSettings::default());
+    apply(&mut state, vec![settings, Op::RemoveService(ServiceId(1))]);
+    assert_eq!(served(&state), ["b.test []", "a.test [80]"]);
+}
+
+/// Changes the service `blog_web`, and the record of its second release.
+fn edit(
+    state: &mut State,
+    change: impl FnOnce(&mut ServiceSpec, &mut Release),
+    update: UpdateState,
+) {
+    let service = state.services()[&ServiceId(2)].clone();
+    let mut release = state.applied_releases("blog").next().unwrap().clone();
+    let mut spec = service.spec.clone();
+    change(&mut spec, &mut release);
+    let update = Op::UpdateService {
+        id: service.id,
+        spec: Box::new(spec),
+        vips: service.vips.clone(),
+        at_revision: service.meta.revision,
+        update: Some(api::model::UpdateStatus {
+            state: update,
+            ..Default::default()
+        }),
+    };
+    let record = state.put_record(&release.record_name(), release);
+    apply(state, vec![update, record]);
+}
+
+#[test]
+fn a_path_stays_with_the_service_that_had_it_until_the_new_one_has_a_task() {
+    let old = [route("a.test", 80)];
+    let mut state = updating(&old, &old, ReleaseResult::Failed);
+    let mut api = testing::service(3, "blog_api");
+    api.spec.stack = Some("blog".into());
+    api.spec.routes = vec![Route {
+        path: "/api".into(),
+        ..route("a.test", 81)
+    }];
+    edit(
+        &mut state,
+        |_, release| release.services.push(api.spec.clone()),
+        UpdateState::Updating,
+    );
+    apply(&mut state, vec![Op::CreateService(Box::new(api))]);
+    let routes = super::table(&state, false).unwrap().routes;
+    let own = routes.iter().find(|it| it.service == "blog_api").unwrap();
+    assert_eq!(Vec::from_iter(own.backends.iter().map(|it| it.port)), [80]);
+}
+
+#[test]
+fn an_unchanged_task_keeps_its_port_until_the_release_has_worked() {
+    let mut state = updating(
+        &[route("a.test", 80)],
+        &[route("a.test", 81)],
+        ReleaseResult::Failed,
+    );
+    let first = state.applied_releases("blog").last().unwrap().services[0].clone();
+    edit(
+        &mut state,
+        |spec, _| spec.template = first.template,
+        UpdateState::Completed,
+    );
+    assert_eq!(served(&state), ["a.test [80]"]);
+}
+
+#[test]
+fn a_failed_release_that_is_mended_by_hand_gets_its_routes() {
+    let mut state = updating(
+        &[route("a.test", 80)],
+        &[route("b.test", 80)],
+        ReleaseResult::Failed,
+    );
+    let mend = |spec: &mut ServiceSpec, release: &mut Release| {
+        (spec.template.container.image, release.culprit) = ("blog:3".into(), "blog_web".into());
+    };
+    edit(&mut state, mend, UpdateState::Updating);
+    assert_eq!(served(&state).len(), 2);
+    edit(&mut state, mend, UpdateState::Completed);
+    assert_eq!(served(&state).len(), 1);
 }

@@ -328,3 +328,21 @@ fn a_guard_that_was_added_by_hand_is_recorded_before_the_next_release() {
     let target = state.rollback_target("s").unwrap();
     assert_eq!(target.services[0].routes, spec.routes);
 }
+
+#[test]
+fn a_guard_that_is_added_by_hand_during_a_release_outlasts_it() {
+    let mut state = cluster();
+    deploy(&mut state, "s", &[IDLE]).unwrap();
+    let changed = ["web: {command: new, x-routes: ['http://a.test -> 81']}"];
+    deploy(&mut state, "s", &changed).unwrap();
+    let mut service = file("s", &changed, "").services.pop_first().unwrap().1;
+    service.spec.routes[0].allow = vec!["10.0.0.0/8".into()];
+    let revision = state.service_by_name("s_web").unwrap().meta.revision;
+    let ops = single(&state, &service, Some(revision), Timestamp(6), rand::random).unwrap();
+    apply(&mut state, ops);
+    let route = &state.rollback_target("s").unwrap().services[0].routes[0];
+    assert_eq!(
+        (route.port, &route.allow),
+        (80, &service.spec.routes[0].allow)
+    );
+}

@@ -231,7 +231,7 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
         )
         .await;
     }
-    let name = change(client, &args.service, |service| {
+    let (name, has_failed_earlier) = change(client, &args.service, |service| {
         let (name, stack) = (&service.spec.name, service.spec.stack.as_deref());
         // DNS knows services of a stack by their short name, too.
         let prefix = stack.map(|stack| format!("{stack}_")).unwrap_or_default();
@@ -269,6 +269,13 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
     if !args.lists.route.is_empty() {
         route::announce(client, &name).await;
     }
+    if has_failed_earlier {
+        crate::screen::remark(api::warning!(
+            "the change is made, but an earlier update of service {name} has failed";
+            "see {command}" => status()
+        ));
+        return Ok(());
+    }
     let undo = format!("{} undoes the change", Command::service_rollback(&name));
     args.common.wait(client, vec![name], &undo).await
 }
@@ -292,7 +299,7 @@ pub async fn restart(client: &Client, args: Restart) -> Result<()> {
             keep_build(&mut service, policy != PullPolicy::Always);
             Ok(service)
         };
-        let name = change(client, service, force).await?;
+        let (name, _) = change(client, service, force).await?;
         output::line(&name)?;
         names.push(name);
     }
@@ -314,12 +321,13 @@ pub async fn rollback(client: &Client, args: Rollback) -> Result<()> {
     args.common.wait(client, vec![name], &undo).await
 }
 
-/// Changes a service and returns its name. Repeats the change if the service has changed in the meantime.
+/// Changes a service. Returns its name, and true if an earlier update has failed and this change doesn't try it again. Repeats the
+/// change if the service has changed in the meantime.
 async fn change(
     client: &Client,
     service: &str,
     edit: impl Fn(StackService) -> Result<StackService>,
-) -> Result<String> {
+) -> Result<(String, bool)> {
     let mut attempt = 1;
     loop {
         let request = ListServicesRequest {
@@ -335,7 +343,7 @@ async fn change(
             .context("clusterd sent a service without its object")?;
         let old = Service::try_from(old)?;
         let revision = old.meta.revision;
-        let changed = edit(by_name(old, row.networks))?;
+        let changed = edit(by_name(old.clone(), row.networks))?;
         check_level(client, &changed.spec).await?;
         let request = PutServiceRequest {
             service: Some((&changed).into()),
@@ -343,7 +351,13 @@ async fn change(
             level: LEVEL,
         };
         match client.control().put_service(request).await {
-            Ok(_) => return Ok(changed.spec.name),
+            Ok(reply) => {
+                let new = Service::try_from(reply.into_inner())?;
+                let is_beside = new.spec != old.spec
+                    && new.spec.template == old.spec.template
+                    && new.update == old.update;
+                return Ok((changed.spec.name, is_beside && old.is_halted()));
+            }
             Err(status) if status.code() == Code::Aborted && attempt < ATTEMPTS => attempt += 1,
             Err(status) => return Err(status.into()),
         }

@@ -33,10 +33,13 @@ pub async fn try_all(
 
 async fn try_one(node: &NodeContext, backend: RouteBackend, lists: bool) -> Option<ClosedPort> {
     let addr = SocketAddr::from((Ipv4Addr::from(backend.addr), backend.port.try_into().ok()?));
-    let tried = node
-        .overlay
-        .try_port(task_id(&backend.task).ok()?, addr, lists)
-        .await;
+    let task = task_id(&backend.task).ok()?;
+    let mut tried = node.overlay.try_port(task.clone(), addr, lists).await;
+    // The program may have opened the port between the refusal and the listing.
+    if matches!(&tried, Ok(PortTrial::Refused(open)) if open.iter().any(|it| it.port() == addr.port()))
+    {
+        tried = node.overlay.try_port(task, addr, lists).await;
+    }
     // A task that has just ended has no namespace, and listens nowhere.
     let (listeners, path_failure) = match tried.unwrap_or(PortTrial::Refused(BTreeSet::new())) {
         PortTrial::Open(stream) => (BTreeSet::new(), failure(&backend.health?, stream).await?),

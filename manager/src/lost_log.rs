@@ -15,7 +15,8 @@ use api::convert;
 use api::model::{NodeId, Timestamp};
 use api::proto::LogReport;
 use futures_util::future::join_all;
-use raft_store::{Floor, Handle, Position, wire};
+use openraft::raft::AppendEntriesRequest;
+use raft_store::{Floor, Handle, Position, TypeConfig, wire};
 use rpc::dialer::Dialer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,6 +31,8 @@ use tonic::{Code, Status};
 const MARK: &str = "recovering";
 /// File in that folder with [`Known::confirmed`].
 const CONFIRMED: &str = "confirmed";
+const CONTRADICTED: &str = "its copy of the cluster's state has changes that the leader lacks, as after a restore of the other \
+    managers; to give those up, stop its clusterd, move the folder raft out of its state folder, and start it again";
 /// Pause between two comparisons.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The same while entries are missing.
@@ -41,6 +44,8 @@ enum Phase {
     Intact,
     Asking,
     CatchingUp(Floor),
+    /// The leader's log contradicts this one. Only a user can decide which one to give up.
+    Contradicted,
 }
 
 /// Facts about the other managers.
@@ -115,10 +120,28 @@ impl LostLog {
             Phase::CatchingUp(_) => Err(
                 "its copy of the cluster's state is missing or old, and it is receiving a new one",
             ),
+            Phase::Contradicted => Err(CONTRADICTED),
             Phase::Asking => Err(
                 "its copy of the cluster's state is missing or old, and it gets a new one once the other managers answer",
             ),
         }
+    }
+
+    /// Returns whether this manager may accept entries from a leader.
+    ///
+    /// # Errors
+    /// The reason that it may not.
+    pub fn check_entries(
+        &self,
+        handle: &Handle,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<(), &'static str> {
+        if handle.is_contradicted_by(request)
+            && self.phase.send_replace(Phase::Contradicted) != Phase::Contradicted
+        {
+            tracing::error!("this manager takes no part any more: {CONTRADICTED}");
+        }
+        self.check(|floor| floor.admits_leader(&request.vote))
     }
 
     /// Records that no entry is missing.
@@ -196,11 +219,13 @@ impl LostLog {
         let node = node.filter(|node| *node != own.id)?;
         let position = wire::read_position(report).ok()?;
         self.notice(own.handle, report.confirmed).await;
+        let durable = own.handle.position(false).await?.durable;
         let mut known = self.known();
         let reported = known.confirmed.entry(node.raft_id()).or_default();
         *reported = match position.is_recovering {
-            // The sender knows of its loss. Its new log may be shorter, if all managers were restored.
-            true => 0,
+            // Its new log may be shorter, if all managers were restored, but not shorter than this one. A further restore
+            // would remove its own mark.
+            true => durable.min(*reported),
             false => position.durable.max(*reported),
         };
         let time = (Timestamp(report.now), Instant::now());

@@ -8,6 +8,8 @@ use crate::types::{LogId, Peer, TypeConfig, Vote, index_or_zero};
 use api::model::NodeId;
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 /// Position of a manager's log.
@@ -99,10 +101,34 @@ impl Handle {
         index_or_zero(matched.min(now.last_applied).as_ref())
     }
 
+    /// Returns true if a leader's log has other entries than this manager has applied. Raft rules that out, and openraft doesn't
+    /// check it. It happens if restored managers have formed a majority of their own.
+    #[must_use]
+    pub fn is_contradicted_by(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let metrics = self.raft.metrics();
+        let now = metrics.borrow_watched();
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let mut sent = request.prev_log_id.into_iter().chain(entries);
+        // A deposed leader may have entries that were never committed.
+        request.vote >= now.vote
+            && now
+                .last_applied
+                .is_some_and(|applied| sent.any(|id| contradicts(id, applied)))
+    }
+
     /// Returns true if this manager has applied all that it may have lost.
     #[must_use]
     pub fn has_reached(&self, floor: &Floor) -> bool {
         self.applied() >= floor.last_log
+    }
+}
+
+/// Returns true if no log can have both entries, of which the first is not behind the second.
+fn contradicts(sent: LogId, applied: LogId) -> bool {
+    match sent.index.cmp(&applied.index) {
+        Ordering::Less => sent > applied,
+        Ordering::Equal => sent != applied,
+        Ordering::Greater => false,
     }
 }
 
@@ -113,6 +139,14 @@ mod tests {
     use openraft::testing::log_id;
 
     const ME: NodeId = NodeId(1);
+
+    #[test]
+    fn a_leader_with_another_entry_than_an_applied_one_contradicts_it() {
+        let id = |term, index| log_id::<TypeConfig>(term, 2, index);
+        let sent = [(2, 4), (3, 5), (4, 6), (2, 6), (4, 4), (2, 5), (4, 5)];
+        let found = sent.map(|(term, index)| contradicts(id(term, index), id(3, 5)));
+        assert_eq!(found, [false, false, false, false, true, true, true]);
+    }
 
     fn entry(index: u64) -> Option<LogId> {
         (index > 0).then(|| log_id::<TypeConfig>(1, 2, index))

@@ -164,9 +164,9 @@ impl raft_server::Raft for RaftService {
         self.admits(&request)?;
         let (wrong, told) = oneshot::channel();
         let requests = readable(request.into_inner(), wrong).take_until(Box::pin(self.over()));
-        let log = self.fence.log.clone();
+        let (log, handle) = (self.fence.log.clone(), self.handle.clone());
         let requests = requests.take_while(move |request| {
-            std::future::ready(log.check(|it| it.admits_leader(&request.vote)).is_ok())
+            std::future::ready(log.check_entries(&handle, request).is_ok())
         });
         let raft = self.handle.raft();
         let replies = raft.stream_append(requests).map(|reply| match reply {
@@ -184,7 +184,8 @@ impl raft_server::Raft for RaftService {
     ) -> Result<Response<proto::AppendEntriesReply>, Status> {
         self.admits(&request)?;
         let request = wire::read_append_request(request.get_ref()).map_err(unreadable)?;
-        self.check_floor(|floor| floor.admits_leader(&request.vote))?;
+        let checked = self.fence.log.check_entries(&self.handle, &request);
+        checked.map_err(Status::unavailable)?;
         let reply = self
             .handle
             .raft()

@@ -42,7 +42,7 @@ impl Severities {
         found.extend(crate::certificates::findings(state, now));
         for service in all {
             found.extend(services::findings(state, service, now));
-            found.extend(jobs::findings(service));
+            found.extend(jobs::findings(service, now));
         }
         Self::of(&found)
     }

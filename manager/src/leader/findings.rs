@@ -104,7 +104,7 @@ pub(crate) fn of_workloads(
     // The caller of a one-off command receives its result.
     for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {
         found.extend(services::findings(state, service, now));
-        found.extend(jobs::findings(service));
+        found.extend(jobs::findings(service, now));
     }
     let data = Volumes::of(state);
     found.extend(standbys::findings(progress, &data, now));

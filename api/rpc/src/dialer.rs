@@ -362,8 +362,9 @@ fn refusal_of_ours(error: &rustls::Error) -> Option<(DialFault, String)> {
             DialFault::Other,
             format!(
                 "it does not know the CA of this node's certificate: it is of another cluster, or the cluster's CA was replaced \
-                 while this node was away (then it was removed: {} here, then join again)",
-                Command::leave_force()
+                 while this node was away (then run {} here and {} on a manager, and join again)",
+                Command::leave_force(),
+                Command::node_rm_force("NODE")
             ),
         )),
         _ => None,

@@ -105,7 +105,12 @@ async fn of_cluster(client: &Client) -> Result<Diagnosis, Status> {
     let is_lost_quorum =
         |found: &Finding| (found.severity, found.kind) == (Severity::Fault, FindingKind::Quorum);
     if refusal.code() != Code::Unimplemented && !diagnosis.findings.iter().any(is_lost_quorum) {
-        let cure = advice!("repeat this command"; "if this persists, see {command} on the managers" => daemon_log());
+        let cure = match refusal.message().lines().count() {
+            ..=1 => {
+                advice!("repeat this command"; "if this persists, see {command} on the managers" => daemon_log())
+            }
+            _ => advice!("to see the ways out, run {command} on this manager" => status()),
+        };
         let found = Subject::cluster().finding(
             Severity::Fault,
             FindingKind::Quorum,

@@ -87,8 +87,9 @@ impl Node {
                 "run this on a manager that is left, or restore a backup ({command})" => any_restore()
             ));
         };
-        // Otherwise one cluster would become two, or continue from an empty store.
-        if quorum.removals > 0 || (quorum.is_recovering && quorum.me.is_empty()) {
+        // Otherwise one cluster would become two, or continue from an empty store, or from an old one beside a better one.
+        let has_better = quorum.me.is_empty() || (!quorum.for_good && !quorum.is_lost());
+        if quorum.removals > 0 || (quorum.is_recovering && has_better) {
             bail!(quorum.explain(0, Vec::new()));
         }
         // The removal was reported earlier. Another former manager may continue the cluster without knowing of it.

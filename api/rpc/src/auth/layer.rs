@@ -127,7 +127,8 @@ fn caller(extensions: &http::Extensions, policy: &dyn Policy) -> Caller {
                         "node {} shows a certificate that expired over 90 days ago and is not its newest one, as after restoring an \
                          old disk",
                         read.identity.node;
-                        "on that machine, run {command}, which deletes no volume, and join it again" => leave_force()
+                        "on that machine, run {command}, which deletes no volume" => leave_force();
+                        "on a manager, run {command}, and then join the machine again" => node_rm_force(&read.identity.node.to_string())
                     )),
                 },
                 Err(error) => Caller::Strange(error.to_string().into()),

@@ -2,7 +2,7 @@
 
 use super::{ConvertError, FieldName, ProtoField};
 use crate::proto;
-use message::{Cost, Cure, CureMark, Marks, Message, Reason};
+use message::{Cost, Cure, CureMark, Marks, Message, Reason, earlier};
 
 /// One message or a list of them, for fields marked `#[proto(marked)]`.
 pub trait Marked {
@@ -34,7 +34,9 @@ impl Marked for Message {
             end: place(cure.clause.end),
             cost: cost_number(cure.cost),
         });
-        (!self.is_empty()).then(|| proto::Marks {
+        // So a value that an earlier release has stored keeps its bytes.
+        let is_needed = earlier::read(&self.wire_text()) != *self;
+        is_needed.then(|| proto::Marks {
             length: place(self.wire_text().len()),
             is_warning: marks.is_warning,
             reason: marks.reason.map(|reason| reason as u32),
@@ -70,8 +72,9 @@ impl Marked for Vec<Message> {
     }
 
     fn wire_marks(&self) -> Self::Marks {
-        let marks = self.iter().map(Message::wire_marks);
-        marks.map(Option::unwrap_or_default).collect()
+        let mut marks = Vec::from_iter(self.iter().map(Message::wire_marks));
+        while marks.pop_if(|last| last.is_none()).is_some() {}
+        marks.into_iter().map(Option::unwrap_or_default).collect()
     }
 
     fn from_wire(texts: Vec<String>, marks: Self::Marks) -> Self {

@@ -219,13 +219,13 @@ impl LostLog {
         let node = node.filter(|node| *node != own.id)?;
         let position = wire::read_position(report).ok()?;
         self.notice(own.handle, report.confirmed).await;
-        let durable = own.handle.position(false).await?.durable;
+        let last = own.handle.position(false).await?.last_log;
         let mut known = self.known();
         let reported = known.confirmed.entry(node.raft_id()).or_default();
         *reported = match position.is_recovering {
             // Its new log may be shorter, if all managers were restored, but not shorter than this one. A further restore
             // would remove its own mark.
-            true => durable.min(*reported),
+            true => last.map_or(0, |id| id.index).min(*reported),
             false => position.durable.max(*reported),
         };
         let time = (Timestamp(report.now), Instant::now());

@@ -8,6 +8,8 @@ use raft_store::{Handle, wire};
 use rpc::identity::Identity;
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 use tokio::net::TcpSocket;
 
 /// Identity of a stopped manager, and the socket that keeps its port.
@@ -70,20 +72,48 @@ async fn three() -> [TestManager; 3] {
     [first, second, third]
 }
 
-/// Writes to `a` and `b` only, and starts `b` with a damaged store beside `c`. These two must not elect each other.
-async fn the_last_write_survives([mut a, mut b, mut c]: [TestManager; 3], damage: impl FnOnce()) {
+async fn refuses(boss: &TestManager, asker: &TestManager, reason: &str) {
+    let client = || RaftClient::new(asker.dialer.node(&boss.addr, boss.id));
+    eventually("the manager reports why it takes no part", async || {
+        let refusal = client().health(HealthRequest {}).await.err()?;
+        refusal.message().contains(reason).then_some(())
+    })
+    .await;
+}
+
+/// Copies a manager's store while it is stopped, and returns the function that restores the copy.
+async fn snapshot(boss: &mut TestManager) -> impl Fn() + use<> {
+    let copy = |from: &Path, to: &Path| {
+        let status = Command::new("cp").arg("-a").args([from, to]).status();
+        assert!(status.unwrap().success());
+    };
+    let (store, saved) = (boss.store(), boss.store().with_extension("copy"));
+    let stopped = stop(boss).await;
+    copy(&store, &saved);
+    start(boss, stopped).await;
+    move || {
+        fs::remove_dir_all(&store).unwrap();
+        copy(&saved, &store);
+    }
+}
+
+/// Writes to `a` and `b` only, and starts `b` twice with a damaged store beside `c`. These two must not elect each other.
+async fn the_last_write_survives([mut a, mut b, mut c]: [TestManager; 3], damage: impl Fn()) {
     let stopped_c = stop(&mut c).await;
     let last = write(&[&a, &b]).await;
     let (stopped_a, stopped_b) = (stop(&mut a).await, stop(&mut b).await);
     damage();
     start(&mut b, stopped_b).await;
     start(&mut c, stopped_c).await;
+    refuses(&b, &c, "missing or old").await;
+    // The start compares the logs, so `c` has seen that `b` knows of its loss.
+    let stopped_c = stop(&mut c).await;
+    start(&mut c, stopped_c).await;
+    let stopped_b = stop(&mut b).await;
+    damage();
+    start(&mut b, stopped_b).await;
+    refuses(&b, &c, "missing or old").await;
     let client = || RaftClient::new(c.dialer.node(&b.addr, b.id));
-    eventually("the manager reports its loss", async || {
-        let refusal = client().health(HealthRequest {}).await.err()?;
-        refusal.message().contains("missing or old").then_some(())
-    })
-    .await;
     let position = wire::position(&handle(&c).position(false).await.unwrap());
     let mut request = VoteRequest {
         vote: position.vote,
@@ -106,23 +136,13 @@ async fn the_last_write_survives([mut a, mut b, mut c]: [TestManager; 3], damage
 async fn a_manager_without_its_store_helps_no_stale_one_to_lead() {
     let bosses = three().await;
     let store = bosses[1].store();
-    the_last_write_survives(bosses, || fs::remove_dir_all(store).unwrap()).await;
+    the_last_write_survives(bosses, || fs::remove_dir_all(&store).unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_manager_with_an_old_store_helps_no_stale_one_to_lead() {
     let [a, mut b, mut c] = three().await;
-    let (store, copy) = (b.store(), b.store().with_extension("copy"));
-    let stopped = stop(&mut b).await;
-    let mut cp = std::process::Command::new("cp");
-    assert!(
-        cp.arg("-a")
-            .args([&store, &copy])
-            .status()
-            .unwrap()
-            .success()
-    );
-    start(&mut b, stopped).await;
+    let revert = snapshot(&mut b).await;
     write(&[&a, &b, &c]).await;
     let later = handle(&a).health().applied;
     all_have(&[&a, &b, &c], &write(&[&a, &b, &c]).await).await;
@@ -135,11 +155,28 @@ async fn a_manager_with_an_old_store_helps_no_stale_one_to_lead() {
         (*confirmed.get(&b.id.raft_id())? > later).then_some(())
     })
     .await;
-    let revert = || {
-        fs::remove_dir_all(&store).unwrap();
-        fs::rename(&copy, &store).unwrap();
-    };
     the_last_write_survives([a, b, c], revert).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_manager_does_not_mix_its_changes_with_those_of_a_restored_majority() {
+    let [mut a, mut b, mut c] = three().await;
+    let reverts = [snapshot(&mut b).await, snapshot(&mut c).await];
+    write(&[&a, &b, &c]).await;
+    all_have(&[&a, &b, &c], &write(&[&a, &b, &c]).await).await;
+    let (stopped_a, stopped_b, stopped_c) =
+        (stop(&mut a).await, stop(&mut b).await, stop(&mut c).await);
+    reverts.iter().for_each(|revert| revert());
+    start(&mut b, stopped_b).await;
+    start(&mut c, stopped_c).await;
+    for _ in 0..10 {
+        write(&[&b, &c]).await;
+    }
+    start(&mut a, stopped_a).await;
+    refuses(&a, &b, "changes that the leader lacks").await;
+    for boss in [&mut a, &mut b, &mut c] {
+        boss.kill().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -520,6 +520,24 @@ fn workloads() -> Scenes {
             }),
         ),
         (
+            "The clock was ahead at a job's last due time",
+            status(|it| {
+                let job = it.web();
+                let times = Schedule::new("@hourly", "").unwrap();
+                (job.spec.job, job.spec.schedule) = (
+                    true,
+                    Some(JobSchedule {
+                        times,
+                        ..JobSchedule::default()
+                    }),
+                );
+                job.runs = Some(JobRuns {
+                    handled: NOW.plus_ms(50 * 60_000),
+                    ..JobRuns::default()
+                });
+            }),
+        ),
+        (
             "A commit has failed",
             status(|it| {
                 let run = SourceRun {

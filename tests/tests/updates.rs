@@ -186,10 +186,7 @@ fn change_one_service(lab: &Lab) -> Result<()> {
     let env = ctl_ok(&node, "exec web env")?;
     ensure!(env.contains("B=2") && !env.contains("A=1"), "{env}");
     let pretty = ctl_ok(&node, "service inspect --pretty web")?;
-    ensure!(
-        pretty.contains("64.0 MB") || pretty.contains("67.1 MB"),
-        "{pretty}"
-    );
+    ensure!(pretty.contains("64 MiB"), "{pretty}");
 
     let failed = ctl(
         &node,

@@ -217,7 +217,7 @@ mod tests {
         });
         assert_eq!(
             Row::new("node1", "a", crate::engine::typed(&sample).unwrap()).cells()[2..4],
-            ["150.0%", "700 B / 2.0 kB"]
+            ["150.0%", "700 B / 1.9 KiB"]
         );
     }
 }

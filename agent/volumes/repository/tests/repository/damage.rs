@@ -128,7 +128,7 @@ fn only_the_snapshots_that_need_a_damaged_blob_are_removed() -> Result<()> {
         let message = fixture
             .run(Check { read_data })
             .expect_err("damaged")
-            .message;
+            .to_string();
         assert!(message.ends_with(CURE), "{message}");
         assert!(bad.iter().all(|id| message.contains(&id[..8])));
         assert!(!good.iter().any(|id| message.contains(&id[..8])));

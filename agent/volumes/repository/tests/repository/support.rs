@@ -219,7 +219,7 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> Result<()>
 pub fn assert_fails<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorKind, text: &str) {
     let error = result.expect_err(text);
     assert!(
-        error.kind == kind && error.message.contains(text),
+        error.kind == kind && error.to_string().contains(text),
         "{error:?}"
     );
 }

@@ -9,7 +9,7 @@ const BUFFER_LEN: usize = 128 << 10;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Connect standard input and output to clusterd, for `clusterctl -H ssh://`
+    /// Connect standard input and output to clusterd, for clients that use `-H ssh://`
     #[command(hide = true)]
     DialStdio,
     /// Connect standard input and output to the Docker API, for `docker -H ssh://`

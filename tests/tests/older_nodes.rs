@@ -1,8 +1,8 @@
-//! A cluster in the middle of an upgrade from 8d19223, 0.2.0 or 0.3.0. The first run builds these releases.
+//! A cluster in the middle of an upgrade from 8d19223, 0.2.0, 0.3.0 or 0.4.0. The first run builds these releases.
 
 use crate::shell::{Shell, in_lab_of};
 use anyhow::Result;
-use api::model::{LEVEL, LEVEL_0_2, LEVEL_0_3};
+use api::model::{LEVEL, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4};
 use cluster_tests::machines::files;
 use cluster_tests::{
     Lab,
@@ -27,6 +27,14 @@ volumes: {db: {x-standby: {every: 1h}}}";
 const BACKED_UP: &str = "services:
   db: {<<: *idle, volumes: ['db:/data'], environment: [V=$V], deploy: {update_config: {monitor: 1s}}}
 volumes: {db: {x-backup: {to: spare, schedule: '0 3 1 1 *', before_release: true}}}";
+const SITE: &str = "services:
+  site:
+    <<: *idle
+    command: [sh, -c, 'echo version $V >/tmp/index.html; test $V != bad && exec httpd -f -h /tmp']
+    x-routes: ['http://site.test -> 80']
+    deploy:
+      update_config: {order: start-first, monitor: 2s}
+      placement: {constraints: [node.hostname==node3]}";
 const TOO_EARLY: &str = "a manager runs an earlier version";
 
 fn upgrade(node: Shell<'_>) -> Result<()> {
@@ -135,6 +143,30 @@ fn managers_of_level_5_lead_and_follow([manager, new, old]: [Shell<'_>; 3]) -> R
     new.prints_soon("c exec data_db ls /data", "kept")
 }
 
+/// A leader of 0.4.0 stores no phases and sends no typed cures, and a worker of 0.4.0 tries no port.
+fn releases_work_under_each_leader([manager, new, old]: [Shell<'_>; 3]) -> Result<()> {
+    let level = "c status --format json | jq .level";
+    let page = "curl -sS -H 'Host: site.test' 127.0.0.1";
+    let fails_and_returns = |node: Shell<'_>, version: u32| {
+        node.write(SITE)?;
+        node.ok(&format!("V={version} c deploy shop"))?;
+        node.fails("V=bad c deploy shop", "clusterctl stack rollback shop")?;
+        old.prints(page, &format!("version {version}"))?;
+        new.prints("c status --format json || true", "clusterctl service logs")?;
+        node.ok("c stack rollback shop")?;
+        new.prints(page, &format!("version {version}"))
+    };
+    new.ok("c deploy logs")?;
+    new.prints(level, &LEVEL_0_4.to_string())?;
+    fails_and_returns(new, 1)?;
+    fails_and_returns(manager, 2)?;
+    new.fails("c stack rollback --data --yes shop", TOO_EARLY)?;
+
+    upgrade(manager)?;
+    new.prints_soon(level, &LEVEL.to_string())?;
+    fails_and_returns(manager, 3)
+}
+
 mod long {
     use super::*;
 
@@ -154,5 +186,11 @@ mod long {
     #[ignore = "long: make test-long"]
     fn nodes_of_0_3_0_keep_their_quorum_and_data() -> Result<()> {
         from("9e654cf8", managers_of_level_5_lead_and_follow)
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn nodes_of_0_4_0_keep_their_site_through_failed_releases() -> Result<()> {
+        from("c795114e", releases_work_under_each_leader)
     }
 }

@@ -84,7 +84,7 @@ pub fn of_update(
             _ => Command::service_rollback(name),
         };
         let is_rollback = update.state.is_rollback();
-        let back = Cure::new("to go back to the version that worked", rollback);
+        let back = Cure::new("to go back to the configuration that worked", rollback);
         let cure = match (is_rollback || service.previous.is_none(), update.is_final) {
             (true, _) => vec![deploy_again],
             (false, true) => vec![deploy_again, back],
@@ -133,7 +133,7 @@ pub fn update_effect(service: &Service, has_earlier: bool) -> &'static str {
     match (service.is_halted(), has_earlier) {
         _ if service.update.iter().any(|it| it.state.is_rollback()) => "is paused",
         _ if !service.may_return_all() => {
-            "has failed, and doesn't go back by itself because the new version may have changed its data"
+            "has failed, and doesn't go back by itself because the new tasks may have changed its data"
         }
         (true, _) if service.spec.job => "has failed, and the job is not tried again",
         (true, _) => "has failed, and its tasks return to the last configuration that worked",

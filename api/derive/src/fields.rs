@@ -12,7 +12,7 @@ enum Rule {
     Default,
     /// By the functions of this module of `api::wire`.
     With(Ident),
-    /// As a text and its marks, by `api::wire::Marked`.
+    /// Converts to a text and its marks, with `api::wire::Marked`.
     Marked,
     /// Field by field, as fields of the outer message.
     Flatten(Vec<Ident>),

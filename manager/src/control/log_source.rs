@@ -7,7 +7,7 @@
 use crate::local_node::LocalNode;
 use crate::refusal::reason;
 use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern};
-use api::model::{NodeId, NodeState, Task, TaskId, TaskState};
+use api::model::{NodeId, NodeState, Task, TaskId};
 use api::proto::agent_client::AgentClient;
 use api::proto::{AgentLogsRequest, LogRecord};
 use api::state::State;
@@ -42,7 +42,7 @@ pub struct Place {
 /// Returns the place of a task's log, or `None` if it has no log yet.
 pub fn place(state: &State, task: &Task) -> Option<Place> {
     // A task that never ran has no log.
-    if task.status.state < TaskState::Running {
+    if !task.has_started() && !task.status.state.is_ended() {
         return None;
     }
     let node = state.nodes().get(&task.node?)?;

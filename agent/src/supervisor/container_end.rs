@@ -4,6 +4,7 @@ use super::assigned_task::AssignedTask;
 use super::task_network::{OWNER_LABEL, shared_namespace};
 use super::task_state::Exit;
 use crate::node_context::NodeContext;
+use api::model::Reason;
 use std::time::Duration;
 
 /// Waits until the task's container has ended. A container that joins a namespace of another one is stopped when the other
@@ -40,7 +41,7 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
                 format!("stopped: the task whose {shared} it used has ended"),
             )
         }
-        Ok(status) if is_restart => stopped(status, "restarted by a user".into()),
+        Ok(status) if is_restart => stopped(status, Reason::RestartedByUser.to_string()),
         Ok(status) => Exit::new(&status, assigned.memory_bytes_max()),
         Err(error) => Exit {
             code: 128,

@@ -247,7 +247,7 @@ impl Supervisor {
             let Some(end) = self.node.statuses.unacknowledged(id) else {
                 continue;
             };
-            if end.interrupted
+            if end.is_outage()
                 && assigned.has_dependencies
                 && rpc::now().0.abs_diff(end.at.0) < START_ORDER_MS
             {

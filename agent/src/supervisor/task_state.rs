@@ -452,7 +452,10 @@ impl TaskMachine {
         // The shim keeps only the text of the reason for which a container was stopped.
         let reason = api::earlier::reason(&exit.message);
         let said = Message::from(&exit.message).because(reason);
-        let interrupted = matches!(reason, Some(Reason::LeaseExpired | Reason::StoppedForCopy));
+        let interrupted = matches!(
+            reason,
+            Some(Reason::LeaseExpired | Reason::StoppedForCopy | Reason::RestartedByUser)
+        );
         let (state, message) = match (self.must_stop(), exit.code) {
             (true, _) => (TaskState::Shutdown, said),
             // An exit with 0 after the stop signal completes no work.

@@ -28,10 +28,12 @@ pub enum Reason {
     AwaitsData,
     /// A task doesn't listen on the port of its route, or fails its health path.
     ClosedRoute,
+    /// A user has restarted a task's container.
+    RestartedByUser,
 }
 
 /// In the order of the variants, whose positions are their numbers on the wire.
-pub(crate) const TEXTS: [(Reason, &str); 11] = [
+pub(crate) const TEXTS: [(Reason, &str); 12] = [
     (
         Reason::AwaitsPaths,
         "waits for the nodes to report whether they have",
@@ -49,6 +51,7 @@ pub(crate) const TEXTS: [(Reason, &str); 11] = [
     (Reason::AwaitsReplicas, "waits for other replicas"),
     (Reason::AwaitsData, "the release waits for the"),
     (Reason::ClosedRoute, "it doesn't serve its route"),
+    (Reason::RestartedByUser, "restarted by a user"),
 ];
 
 impl Reason {

@@ -154,7 +154,7 @@ pub struct TaskStatus {
     /// Paths in the container whose files the node keeps for the slot's next task, such as volumes without a name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slot_data: Vec<String>,
-    /// The task ended because its machine restarted or its lease expired.
+    /// The task ended through no fault of its own: its machine restarted, its lease expired, or a user restarted it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
     /// Address on the link to its node, for a running task without networks.
@@ -166,6 +166,14 @@ pub struct TaskStatus {
     /// The ended task has changed the content of no file in its volumes. Nodes check that only for a revision that has not worked yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_data_unchanged: bool,
+}
+
+impl TaskStatus {
+    /// Returns true if the task was interrupted in a way that may have stopped its dependencies, too.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        self.interrupted && !super::Reason::RestartedByUser.is_in(&self.message)
+    }
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

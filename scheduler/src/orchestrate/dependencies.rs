@@ -78,7 +78,7 @@ pub(super) fn after_outage<'a>(
     last: &TaskView<'_>,
     now: Timestamp,
 ) -> Option<(&'a Dependency, Timestamp)> {
-    let is_reboot = last.task.status.interrupted;
+    let is_reboot = last.task.status.is_outage();
     let since = match last.condition {
         _ if is_reboot => last.task.meta.updated_at,
         Some(Condition::Lost) if !last.task.status.state.is_ended() => {

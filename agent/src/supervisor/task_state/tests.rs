@@ -383,6 +383,13 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
             }),
             true,
         ),
+        (
+            InitialState::Exited(Exit {
+                code: 143,
+                message: Reason::RestartedByUser.to_string(),
+            }),
+            true,
+        ),
         (InitialState::Exited(exit(1)), false),
     ] {
         let (mut machine, _) = new(TaskState::Running, initial);

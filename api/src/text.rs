@@ -71,6 +71,16 @@ pub fn inert(output: &str) -> String {
     output.replace('`', "'").replace("; ", ", ")
 }
 
+/// Shortens a text at its beginning to at most `chars_max` characters, between two words if possible.
+pub fn end_of(text: &str, chars_max: usize) -> String {
+    let excess = text.chars().count().saturating_sub(chars_max);
+    if excess == 0 {
+        return text.to_owned();
+    }
+    let end = String::from_iter(text.chars().skip(excess + 1));
+    format!("…{}", &end[end.find(' ').unwrap_or(0)..])
+}
+
 /// Returns the singular for a count of one, and the plural otherwise.
 pub fn plural<'a, N: From<u8> + PartialEq>(count: N, one: &'a str, many: &'a str) -> &'a str {
     if count == N::from(1) { one } else { many }

@@ -2,13 +2,16 @@
 
 use super::health::HealthProbe;
 use super::task_state::ProbeResult;
+use api::text::{inert, printable_within};
 use jiff::Timestamp;
 use runtime::{RepeatedCommand, Runtime};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Maximum length of the output in a message, in characters.
-const SHOWN_MAX: usize = 300;
+const SHOWN_MAX: usize = 200;
+/// Length from which the last line of a long output stands alone, as that of a Python traceback does.
+const SENTENCE_MIN: usize = 40;
 /// Exit code of a check that has not run to its end, as in Docker.
 const NO_RESULT: i32 = -1;
 
@@ -25,9 +28,9 @@ pub struct CheckResult {
 impl CheckResult {
     /// Returns the result with a failure's reason in one line.
     pub(super) fn summary(&self) -> ProbeResult {
-        match (self.exit_code, shown(self.output.as_bytes())) {
+        match (self.exit_code, shown(&self.output)) {
             (0, _) => Ok(()),
-            (NO_RESULT, reason) => Err(reason),
+            (NO_RESULT, _) => Err(inert(printable_within(&self.output, SHOWN_MAX).trim())),
             (code, output) if output.is_empty() => Err(format!("exit code {code}")),
             (code, output) => Err(format!("exit code {code}: {output}")),
         }
@@ -73,13 +76,20 @@ fn timed_out(limit: Duration, output: &[u8]) -> String {
     format!("Health check exceeded timeout ({limit:?}){separator}{output}")
 }
 
-/// Returns the output as one line for a message, without control characters.
-fn shown(output: &[u8]) -> String {
-    let text = String::from_utf8_lossy(output);
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let line = lines.collect::<Vec<_>>().join(", ");
-    let printable = line.chars().filter(|c| !c.is_control());
-    api::text::inert(&String::from_iter(printable.take(SHOWN_MAX)))
+/// Returns the end of the output, which has the cause, as one line without control characters.
+fn shown(output: &str) -> String {
+    let lines = output.split(['\n', '\r']).map(str::trim);
+    let lines = Vec::from_iter(lines.filter(|line| !line.is_empty()));
+    let text = match (lines.join(", "), lines.last()) {
+        (all, Some(last)) if all.len() > SHOWN_MAX && last.len() >= SENTENCE_MIN => {
+            (*last).to_owned()
+        }
+        (all, _) => all,
+    };
+    inert(&api::text::end_of(
+        &text.replace(char::is_control, ""),
+        SHOWN_MAX,
+    ))
 }
 
 #[cfg(test)]
@@ -88,8 +98,22 @@ mod tests {
 
     #[test]
     fn the_output_becomes_one_line() {
-        assert_eq!(shown(b"\n a\x1b[31m b \r\n\nc\n"), "a[31m b, c");
-        assert_eq!(shown(b"a; run `clusterctl x`"), "a, run 'clusterctl x'");
-        assert_eq!(shown(&[b'x'; 1000]).len(), SHOWN_MAX);
+        assert_eq!(shown("\n a\x1b[31m b \r\n\nc\n"), "a[31m b, c");
+        assert_eq!(shown("a; run `clusterctl x`"), "a, run 'clusterctl x'");
+        assert_eq!(shown(&"ä".repeat(1000)).chars().count(), SHOWN_MAX);
+    }
+
+    #[test]
+    fn a_long_output_keeps_its_end() {
+        let frames = "  at a frame of the stack\n".repeat(40);
+        let python = "urllib.error.HTTPError: HTTP Error 404: NOT FOUND";
+        assert_eq!(shown(&format!("{frames}{python}\n")), python);
+        let node = shown(&format!(
+            "{frames}  code: 'ECONNREFUSED'\n}}\n\nNode.js v22"
+        ));
+        assert!(
+            node.starts_with("… ") && node.ends_with("'ECONNREFUSED', }, Node.js v22"),
+            "{node}"
+        );
     }
 }

@@ -185,6 +185,25 @@ impl Runtime {
         Ok(Duration::from_millis(grace.unwrap_or(STOP_GRACE_MS)))
     }
 
+    fn own_signal(&self, id: &str) -> Result<Signal> {
+        let start: Option<StartRecord> = self.container_dir(id).read(START)?;
+        Ok(start
+            .and_then(|start| start.spec.stop_signal)
+            .unwrap_or(Signal::TERM))
+    }
+
+    /// Returns a container's stop signal, and true if the kernel would drop it now.
+    ///
+    /// # Errors
+    /// When the container doesn't run.
+    pub fn stop_signal(&self, id: &str) -> Result<(Signal, bool)> {
+        let signal = self.own_signal(id)?;
+        Ok((
+            signal,
+            self.running(id)?.init.drops(signal.number()) == Some(true),
+        ))
+    }
+
     /// Sends the stop signal to a container, and kills it if it still runs after `grace`. `signal` overrides the stop signal
     /// of the container's specification.
     ///
@@ -197,10 +216,7 @@ impl Runtime {
         grace: Duration,
     ) -> Result<ExitStatus> {
         let running = self.running(id)?;
-        let start: Option<StartRecord> = self.container_dir(id).read(START)?;
-        let signal = signal
-            .or_else(|| start.and_then(|s| s.spec.stop_signal))
-            .unwrap_or(Signal::TERM);
+        let signal = signal.map_or_else(|| self.own_signal(id), Ok)?;
         running
             .init
             .signal(signal.number())

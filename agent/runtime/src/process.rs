@@ -87,6 +87,23 @@ impl ProcessId {
         start_time(self.pid) == Some(self.started)
     }
 
+    /// Returns true if this is process 1 of its namespace, and has left a signal at its default. The kernel then drops that signal.
+    pub fn drops(self, signal: i32) -> Option<bool> {
+        let read = |file| fs::read_to_string(format!("/proc/{}/{file}", self.pid)).ok();
+        let status = read("status")?;
+        let field = |name| {
+            status
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.split_whitespace().last())
+        };
+        let mask = |name| u64::from_str_radix(field(name)?, 16).ok();
+        let handled = mask("SigCgt:")? | mask("SigBlk:")? | mask("SigIgn:")?;
+        let is_default = handled.checked_shr(u32::try_from(signal - 1).ok()?)? & 1 == 0;
+        // While an init such as tini waits for its signals, they don't appear as blocked.
+        let waits = read("syscall")?.starts_with(&format!("{} ", libc::SYS_rt_sigtimedwait));
+        Some(field("NSpid:")? == "1" && signal != libc::SIGKILL && is_default && !waits)
+    }
+
     /// Opens a descriptor that becomes readable when the process ends. Returns `None` if it has ended.
     pub fn pidfd(self) -> io::Result<Option<OwnedFd>> {
         // SAFETY: takes two integers and returns a new descriptor or an error.

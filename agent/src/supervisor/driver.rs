@@ -7,7 +7,7 @@ use super::probe::{CheckResult, Prober};
 use super::saved_end::save_end;
 use super::start::Start;
 use super::task_state::{Action, End, InitialState, Input, TaskMachine};
-use super::{awaited_routes, container_end};
+use super::{awaited_routes, container_end, symptoms};
 use crate::node_context::NodeContext;
 use crate::route_trial;
 use crate::running_task::HealthReport;
@@ -86,6 +86,10 @@ pub(super) async fn drive(
             let actions = driver.machine.on(changed, now());
             driver.perform(actions);
         }
+        if matches!(input, Input::Started { .. }) {
+            let (node, assigned) = (driver.node.clone(), driver.assigned.clone());
+            driver.watch_for(async move { symptoms::memory_kill(&node, &assigned).await });
+        }
         let actions = driver.machine.on(input, now());
         if let Some(check) = check {
             let (failures, is_unhealthy) = driver.machine.health();
@@ -133,6 +137,11 @@ struct Driver {
 }
 
 impl Driver {
+    fn watch_for(&mut self, symptom: impl Future<Output = Option<Input>> + Send + 'static) {
+        self.steps
+            .spawn(async { symptom.await.map_or(StepResult::Nothing, StepResult::Input) });
+    }
+
     fn perform(&mut self, actions: Vec<Action>) {
         for action in actions {
             let (node, assigned) = (self.node.clone(), self.assigned.clone());
@@ -248,6 +257,7 @@ impl Driver {
                     if !node.slot_dir(&assigned.task).targets().is_empty() {
                         node.volumes.notify();
                     }
+                    self.watch_for(symptoms::slow_stop(&node, &assigned));
                     self.steps.spawn(async move {
                         let grace = Duration::from_millis(assigned.stop_grace_ms());
                         if let Err(error) = node.runtime.stop(&id.to_string(), None, grace).await {

@@ -78,6 +78,18 @@ impl Health {
         self.failures
     }
 
+    /// Returns the time after which a container that has never passed a check is unhealthy, if each check fails at once.
+    pub fn start_limit_ms(&self) -> u64 {
+        let HealthProbe {
+            interval_ms,
+            start_period_ms,
+            retries,
+            ..
+        } = self.probe;
+        let further = interval_ms.saturating_mul(retries.saturating_sub(1).into());
+        start_period_ms.max(interval_ms).saturating_add(further)
+    }
+
     /// Returns the time until the next check.
     pub fn delay_ms(&self, now: Timestamp) -> u64 {
         let interval = self.probe.interval_ms;

@@ -20,6 +20,7 @@ mod prepare;
 mod probe;
 mod saved_end;
 mod start;
+mod symptoms;
 mod task_network;
 mod task_state;
 mod templates;

@@ -15,15 +15,17 @@
 //! the node, or with a note about the parts that can't be removed. After `done` there are no more actions.
 
 mod end;
+mod obstacles;
 mod route_wait;
 
-use api::message;
-use api::model::Reason;
+use api::model::{Reason, seconds_text};
+use api::{advice, message};
 pub use end::{End, Exit};
 
 use super::health::{Health, HealthProbe, Verdict};
 use api::model::{Message, TaskState, TaskStatus, Timestamp};
 use api::proto::ClosedPort;
+use obstacles::Obstacles;
 use route_wait::RouteWait;
 
 /// Result of a health check; the error says why it failed.
@@ -87,6 +89,8 @@ pub enum Input {
     Probed(ProbeResult),
     /// The routes were tried, with this first failure.
     RoutesTried(Option<ClosedPort>),
+    /// A running container is short of memory, or is slow to stop.
+    Symptom(Message),
     /// The start failed for this reason.
     StartFailed(String),
     /// The container ended.
@@ -138,8 +142,6 @@ enum Phase {
 
 /// Number of failed cleanups after which the task's end is reported anyway.
 const CLEAN_FAILURES_MAX: u32 = 3;
-/// Minimum time between two messages about failed health checks of a task that was never ready.
-const HEALTH_MESSAGE_MS: u64 = 5_000;
 /// Maximum delay before a start, in case a manager's clock is wrong.
 const DELAY_MAX_MS: u64 = 600_000;
 
@@ -162,8 +164,7 @@ pub struct TaskMachine {
     ready_at: Option<Timestamp>,
     /// Reason for stopping a container that is unhealthy, or doesn't serve its routes.
     unhealthy: Option<Message>,
-    /// Time of the last message about a failed health check.
-    complained_at: Option<Timestamp>,
+    obstacles: Obstacles,
 }
 
 impl TaskMachine {
@@ -188,7 +189,7 @@ impl TaskMachine {
             route_wait: None,
             ready_at: None,
             unhealthy: None,
-            complained_at: None,
+            obstacles: Obstacles::default(),
         };
         let mut actions = Vec::new();
         let out = &mut actions;
@@ -280,6 +281,14 @@ impl TaskMachine {
             (Phase::Running, Input::RoutesTried(Some(closed))) => {
                 self.route_failed(out, now, &closed)
             }
+            (Phase::Running | Phase::Stopping, Input::Symptom(symptom))
+                if self.unhealthy.is_none() =>
+            {
+                let message = self.obstacles.note(symptom);
+                out.push(Action::Report(
+                    self.container_status(self.last_reported, message),
+                ));
+            }
             (Phase::Starting, Input::StartFailed(reason)) => {
                 self.fail(out, now, TaskState::Failed, &reason);
             }
@@ -328,6 +337,7 @@ impl TaskMachine {
     ) {
         self.phase = Phase::Running;
         self.container = Some((pid, since));
+        self.obstacles = Obstacles::since(now);
         if health.is_some() || self.route_time_ms.is_some() {
             // The managers learn that the container runs, though the task isn't ready.
             self.last_reported = self.last_reported.max(TaskState::Starting);
@@ -366,22 +376,35 @@ impl TaskMachine {
         let Some(wait) = &mut self.route_wait else {
             return;
         };
+        let message = Reason::ClosedRoute.with(format!(": it {}", closed.text()));
         match wait.on_failure(closed, now) {
-            Ok((pause_ms, message)) => {
-                let status = message.map(|text| self.container_status(TaskState::Starting, text));
-                out.extend(status.map(Action::Report));
+            Some(pause_ms) => {
+                // The first trials don't list the ports on which the task listens.
+                if !wait.is_young(now) {
+                    self.not_ready(out, now, message);
+                }
                 out.push(Action::TryRoutes(pause_ms));
             }
-            Err(message) => {
-                self.unhealthy = Some(message);
+            None => {
+                self.unhealthy = Some(self.obstacles.cause(message));
                 self.stop(out, now);
             }
+        }
+    }
+
+    /// Reports why the task isn't ready yet, if a report is due.
+    fn not_ready(&mut self, out: &mut Vec<Action>, now: Timestamp, why: Message) {
+        if let Some(message) = self.obstacles.report(why, now) {
+            out.push(Action::Report(
+                self.container_status(TaskState::Starting, message),
+            ));
         }
     }
 
     /// Reports the task as running.
     fn ready(&mut self, out: &mut Vec<Action>, at: Timestamp) {
         self.ready_at.get_or_insert(at);
+        self.obstacles = Obstacles::default();
         let note = std::mem::take(&mut self.note);
         let running = self.container_status(TaskState::Running, &note);
         self.report(out, running);
@@ -393,7 +416,11 @@ impl TaskMachine {
         };
         let verdict = health.on_result(result.is_ok(), now);
         let next = Action::Probe(health.delay_ms(now), health.probe().clone());
-        let why = result.err().unwrap_or_default();
+        let mut why = Message::from(result.err().unwrap_or_default());
+        if self.ready_at.is_none() && health.failures() > 0 {
+            let limit = seconds_text(health.start_limit_ms());
+            why = why.joined("; ", advice!("if the program needs more than {limit} to start, raise healthcheck.start_period"));
+        }
         match verdict {
             Verdict::Healthy => {
                 out.push(next);
@@ -401,16 +428,12 @@ impl TaskMachine {
             }
             Verdict::Failing => {
                 out.push(next);
-                let is_due = |at: Timestamp| now.since_ms(at) >= HEALTH_MESSAGE_MS;
-                if self.ready_at.is_none() && self.complained_at.is_none_or(is_due) {
-                    self.complained_at = Some(now);
-                    let message = format!("its health check fails: {why}");
-                    let status = self.container_status(TaskState::Starting, &message);
-                    out.push(Action::Report(status));
+                if self.ready_at.is_none() {
+                    self.not_ready(out, now, why.after("its health check fails: "));
                 }
             }
             Verdict::Unhealthy => {
-                let message = message!("unhealthy: {why}");
+                let message = self.obstacles.cause(why).after("unhealthy: ");
                 if self.ready_at.is_some() {
                     // No new connections from now on.
                     out.push(Action::Report(TaskStatus {

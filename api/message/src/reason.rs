@@ -30,10 +30,16 @@ pub enum Reason {
     ClosedRoute,
     /// A user has restarted a task's container.
     RestartedByUser,
+    /// The kernel has killed a process of a task, and the others run on.
+    OutOfMemory,
+    /// The kernel drops a task's stop signal, because process 1 has no handler for it.
+    IgnoresSignal,
+    /// A task has received its stop signal, and has not ended yet.
+    StopsSlowly,
 }
 
 /// In the order of the variants, whose positions are their numbers on the wire.
-pub(crate) const TEXTS: [(Reason, &str); 12] = [
+pub(crate) const TEXTS: [(Reason, &str); 15] = [
     (
         Reason::AwaitsPaths,
         "waits for the nodes to report whether they have",
@@ -52,6 +58,12 @@ pub(crate) const TEXTS: [(Reason, &str); 12] = [
     (Reason::AwaitsData, "the release waits for the"),
     (Reason::ClosedRoute, "it doesn't serve its route"),
     (Reason::RestartedByUser, "restarted by a user"),
+    (Reason::OutOfMemory, "a process was killed: out of memory"),
+    (
+        Reason::IgnoresSignal,
+        "its program runs as process 1 and ignores",
+    ),
+    (Reason::StopsSlowly, "it is still running after"),
 ];
 
 impl Reason {

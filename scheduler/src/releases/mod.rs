@@ -23,9 +23,12 @@ pub(crate) use removals::removals;
 
 use api::model::{
     FailureCause, Message, Release, ReleasePhase, ReleaseResult, ServiceProgress, ServiceSpec,
-    ServiceStage, Timestamp, release_text,
+    ServiceStage, Timestamp,
 };
 use api::state::{Op, State};
+
+/// Longest reason of a failure. It has room for a health check's output and the advice after it.
+const REASON_CHARS_MAX: usize = 700;
 
 /// Returns the newest release of each stack, and the last one that has reached its services if that is another.
 pub fn current(state: &State) -> impl Iterator<Item = &Release> {
@@ -72,7 +75,7 @@ pub fn failed(
     Release {
         cause,
         culprit: culprit.to_owned(),
-        reason: release_text(reason),
+        reason: reason.into().printable(REASON_CHARS_MAX),
         ..release.with_result(ReleaseResult::Failed)
     }
 }

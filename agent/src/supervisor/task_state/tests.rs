@@ -319,13 +319,7 @@ fn a_task_with_a_health_check_runs_once_that_succeeds_and_fails_when_it_fails_la
     assert!(first.contains(&Action::Probe(100, probe())));
 
     let early = machine.on(Input::Probed(Err("exit code 1: not yet".into())), NOW);
-    let [status] = reports(&early)[..] else {
-        panic!("{early:?}")
-    };
-    assert_eq!(
-        status.message,
-        "its health check fails: exit code 1: not yet"
-    );
+    assert_eq!(states(&early), []);
 
     let healthy = machine.on(Input::Probed(Ok(())), Timestamp(1_500));
     assert_eq!(states(&healthy), [TaskState::Running]);
@@ -464,4 +458,76 @@ fn a_task_that_never_serves_its_route_fails_without_having_been_ready() {
         assert_eq!((end.state, end.ready_ms), (TaskState::Failed, None));
         assert!(Reason::ClosedRoute.is_in(&end.message), "{end:?}");
     }
+}
+
+/// Returns the messages of a task whose failed checks count after 10 s. Each input has its second since the start.
+fn messages(inputs: impl IntoIterator<Item = (u64, Input)>) -> Vec<String> {
+    let health = Some(HealthProbe {
+        start_period_ms: 10_000,
+        retries: 2,
+        ..probe()
+    });
+    let (mut machine, _) = new(
+        TaskState::Running,
+        InitialState::Running {
+            pid: 7,
+            since: NOW,
+            health,
+        },
+    );
+    let end = [(99, Input::Exited(exit(137))), (99, Input::Cleaned(Ok(())))];
+    let inputs = inputs.into_iter().chain(end);
+    let actions = Vec::from_iter(
+        inputs.flat_map(|(second, input)| machine.on(input, NOW.plus_ms(second * 1_000))),
+    );
+    Vec::from_iter(
+        reports(&actions)
+            .iter()
+            .map(|status| status.message.to_string()),
+    )
+}
+
+fn fails(second: u64, why: &str) -> (u64, Input) {
+    (second, Input::Probed(Err(why.into())))
+}
+
+#[test]
+fn each_new_reason_of_a_start_is_reported_and_names_the_start_period_once_that_is_over() {
+    let advice = "if the program needs more than 11s to start, raise healthcheck.start_period";
+    assert_eq!(
+        messages([
+            fails(1, "a"),
+            fails(2, "b"),
+            fails(3, "c"),
+            fails(4, "c"),
+            fails(7, "c"),
+            fails(10, "c"),
+            fails(11, "c")
+        ]),
+        [
+            "its health check fails: b",
+            "its health check fails: c",
+            &format!("its health check fails: c; {advice}"),
+            &format!("unhealthy: c; {advice}"),
+        ]
+    );
+}
+
+#[test]
+fn a_kill_for_memory_explains_failed_checks_until_one_passes() {
+    let killed = || (1, Input::Symptom(Reason::OutOfMemory.into()));
+    let cause = "a process was killed: out of memory; raise deploy.resources.limits.memory";
+    assert_eq!(
+        messages([killed(), fails(10, "timeout"), fails(11, "timeout")]),
+        [cause, &format!("unhealthy: {cause}")]
+    );
+    assert_eq!(
+        messages([
+            killed(),
+            (2, Input::Probed(Ok(()))),
+            fails(10, "a"),
+            fails(11, "a")
+        ]),
+        [cause, "", "unhealthy: a", "unhealthy: a"]
+    );
 }

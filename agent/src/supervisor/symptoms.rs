@@ -1,0 +1,53 @@
+//! Detects two problems of a container that its output doesn't show: kills at its memory limit, and an ignored stop signal.
+
+use super::assigned_task::AssignedTask;
+use super::task_state::Input;
+use crate::node_context::NodeContext;
+use api::model::{Reason, seconds_text};
+use api::text::memory;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a stop is reported as slow.
+const SLOW_STOP: Duration = Duration::from_secs(2);
+
+/// Waits until the kernel kills a process of a starting container at its limit. The node's history counts later kills.
+pub(super) async fn memory_kill(node: &NodeContext, assigned: &AssignedTask) -> Option<Input> {
+    let limit = assigned.memory_bytes_max()?;
+    let meter = node.runtime.meter(&assigned.task.id.to_string()).ok()?;
+    let (began, time) = (
+        Instant::now(),
+        Duration::from_millis(assigned.template.start_time_ms()),
+    );
+    while began.elapsed() < time {
+        sleep(MEMORY_INTERVAL).await;
+        if meter.read()?.oom_kills > 0 {
+            return Some(Input::Symptom(
+                Reason::OutOfMemory.with(format!(" (limit {})", memory(limit))),
+            ));
+        }
+    }
+    None
+}
+
+/// Returns the reason of a slow stop once that is due. Call it before the signal is sent, since a handler may remove itself.
+pub(super) fn slow_stop(
+    node: &NodeContext,
+    assigned: &AssignedTask,
+) -> impl Future<Output = Option<Input>> + use<> {
+    let signal = node.runtime.stop_signal(&assigned.task.id.to_string());
+    let grace_ms = assigned.stop_grace_ms();
+    async move {
+        let (signal, is_dropped) = signal
+            .ok()
+            .filter(|_| Duration::from_millis(grace_ms) > SLOW_STOP)?;
+        sleep(SLOW_STOP).await;
+        let grace = seconds_text(grace_ms);
+        Some(Input::Symptom(match is_dropped {
+            true => Reason::IgnoresSignal.with(format!(" {signal}, so it is killed after {grace}")),
+            false => Reason::StopsSlowly
+                .with(format!(" {signal}, and has a stop_grace_period of {grace}")),
+        }))
+    }
+}

@@ -81,6 +81,23 @@ pub fn end_of(text: &str, chars_max: usize) -> String {
     format!("…{}", &end[end.find(' ').unwrap_or(0)..])
 }
 
+/// Returns the end of a line of a program's output, without colours, control characters and overwritten progress.
+pub fn output_line(line: &[u8]) -> String {
+    let line = String::from_utf8_lossy(line);
+    let mut parts = line
+        .trim_end()
+        .rsplit('\r')
+        .take(1)
+        .flat_map(|last| last.split("\x1b["));
+    let first = parts.next();
+    let others =
+        parts.filter_map(|part| Some(part.split_once(|c: char| c.is_ascii_alphabetic())?.1));
+    printable(&end_of(
+        String::from_iter(first.into_iter().chain(others)).trim_end(),
+        1_000,
+    ))
+}
+
 /// Returns the singular for a count of one, and the plural otherwise.
 pub fn plural<'a, N: From<u8> + PartialEq>(count: N, one: &'a str, many: &'a str) -> &'a str {
     if count == N::from(1) { one } else { many }

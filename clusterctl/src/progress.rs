@@ -48,6 +48,11 @@ impl Progress {
         }
     }
 
+    /// Returns true if each status replaces the one before.
+    pub fn is_terminal(&self) -> bool {
+        self.bar.is_some()
+    }
+
     /// Shows the current status. A log gets each text once.
     pub fn show(&mut self, text: &str) {
         match &self.bar {

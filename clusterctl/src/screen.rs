@@ -182,9 +182,15 @@ fn divide(label: &str, problem: &Message) -> Vec<String> {
         .collect()
 }
 
+/// Returns the longest length of a sentence's line, if the terminal has a width.
+pub fn columns() -> Option<usize> {
+    let columns = usize::try_from(crate::terminal::size().columns).ok()?;
+    (columns > 0).then_some(columns.min(COLUMNS_MAX))
+}
+
 /// Joins lines. For a terminal, it wraps and colours them.
 pub fn render(lines: &[String], is_terminal: bool) -> String {
-    let columns = usize::try_from(crate::terminal::size().columns).unwrap_or(0);
+    let columns = columns().filter(|_| is_terminal);
     let has_colour = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
         && std::env::var_os("TERM").is_some_and(|it| it != "dumb");
     let rendered = lines.iter().map(|line| {
@@ -193,8 +199,8 @@ pub fn render(lines: &[String], is_terminal: bool) -> String {
             return addressed(&addressed(line, COMMAND_INDENT), "&& ");
         }
         let line = addressed(line, "`");
-        let line = if is_terminal && columns > 0 {
-            wrap(&line, columns.min(COLUMNS_MAX), "  ")
+        let line = if let Some(columns) = columns {
+            wrap(&line, columns, "  ")
         } else {
             line
         };

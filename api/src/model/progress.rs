@@ -18,6 +18,10 @@ pub struct ServiceProgress {
     pub failed_task: Option<TaskId>,
     /// Name of that task.
     pub failed_name: String,
+    /// Task whose container runs and that isn't ready yet, or the running task of a job.
+    pub starting_task: Option<TaskId>,
+    /// Name of that task.
+    pub starting_name: String,
     /// Number of the tasks beyond the desired ones that have not stopped yet.
     pub surplus: u32,
     /// Milliseconds after which [`ServiceStage::Troubled`] counts as a failure.

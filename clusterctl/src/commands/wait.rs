@@ -3,6 +3,7 @@
 mod findings;
 mod screen;
 mod services;
+mod starts;
 
 pub use services::{Goal, Wait};
 

@@ -11,6 +11,7 @@
 //! `replaced`. [`advance`] makes the transitions that follow from the state. The others need work: see [`steps`].
 
 mod data_switch;
+mod details;
 mod progress;
 mod removals;
 pub mod restore_point;

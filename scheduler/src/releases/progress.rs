@@ -6,8 +6,7 @@ use api::findings::{has_no_node, update_effect};
 use api::message;
 use api::model::{
     FailureAction, FailureCause, Message, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS,
-    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState,
-    UpdateStatus,
+    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateStatus,
 };
 use api::state::State;
 
@@ -16,10 +15,10 @@ pub(super) const STABLE_MS: u64 = 1_000;
 /// Time for which the successor of a failed task is watched.
 const RESTARTED_MS: u64 = 5_000;
 
-/// Returns the progress of a service.
+/// Returns the progress of a service, with the details that users see.
 #[must_use]
 pub fn progress(state: &State, service: &Service, now: Timestamp) -> ServiceProgress {
-    watched(state, service, STABLE_MS, now).0
+    super::details::add(state, service, watched(state, service, STABLE_MS, now).0)
 }
 
 /// Returns the failure of a service that has returned to its previous configuration.
@@ -70,26 +69,15 @@ pub(super) fn watched(
     };
     let (mut progress, next) = judge.slots(&tasks);
     if let Some(update) = service.paused() {
-        progress = judge.pause(update, progress.stage, &tasks);
+        progress = ServiceProgress {
+            starting_task: progress.starting_task,
+            starting_name: progress.starting_name,
+            ..judge.pause(update, progress.stage, &tasks)
+        };
     }
     let occupying = tasks.iter().filter(|it| judge.occupies(it)).count();
     let occupying = u32::try_from(occupying).unwrap_or(u32::MAX);
     progress.surplus = occupying.saturating_sub(state.desired_tasks(service));
-    // After an automatic rollback, the tasks that have failed are outdated.
-    let is_undone = (service.update.iter())
-        .any(|it| it.state == UpdateState::RollingBack && !it.cause.is_none());
-    let has_failed = |task: &&&Task| {
-        state.is_current(service, task) != is_undone
-            && task.has_exited()
-            && (task.status.state == TaskState::Failed || !spec.job)
-    };
-    if let Some(task) = tasks
-        .iter()
-        .filter(has_failed)
-        .max_by_key(|it| it.meta.created_at)
-    {
-        (progress.failed_task, progress.failed_name) = (Some(task.id), task.name());
-    }
     (progress, next)
 }
 
@@ -166,6 +154,14 @@ impl Judge<'_> {
         // A start is a retry only if the task before it has failed.
         let retry = own.iter().take(2).find(|it| is_failure(it));
         let retrying = || retry.map(|it| self.failure(Stage::Retrying, it));
+        let starting = |task: &Task| ServiceProgress {
+            starting_task: task.has_started().then_some(task.id),
+            starting_name: task.name(),
+            ..retrying().unwrap_or_else(|| match task.status.message.is_empty() {
+                true => plain(Stage::Starting),
+                false => at_stage(Stage::Starting, FailureCause::None, self.line(task)),
+            })
+        };
         if let Some(task) = own.iter().find(|it| state.is_ready(it)) {
             let watch_ms = self
                 .watch_ms
@@ -186,7 +182,7 @@ impl Judge<'_> {
                 || node.is_some_and(|it| it.state == NodeState::Unknown);
             times.extend(is_watched.then_some(end));
             return match (self.is_awaited, is_watched) {
-                (true, _) => retrying().unwrap_or(plain(Stage::Starting)),
+                (true, _) => starting(task),
                 (false, true) => retrying().unwrap_or(plain(Stage::Watched)),
                 (false, false) => plain(Stage::Works),
             };
@@ -229,10 +225,7 @@ impl Judge<'_> {
                 says(Stage::Waiting, FailureCause::None)
             }
             None if node.is_none() || !is_live(newest) => plain(Stage::Waiting),
-            None if Reason::ClosedRoute.is_in(&newest.status.message) && retry.is_none() => {
-                says(Stage::Starting, FailureCause::None)
-            }
-            None => retrying().unwrap_or(plain(Stage::Starting)),
+            None => starting(newest),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Shows the progress that the leader reports for some services.
 
+use super::starts::{OUTPUT_MARK, Start, last_output};
 use crate::client::Client;
 use crate::commands::rows::ServiceRow;
 use crate::output::few;
@@ -9,16 +10,15 @@ use api::model::{
     Message, RELEASE_PATIENCE_MS, Reason, ReleasePhase, ServiceProgress, ServiceStage as Stage,
     TaskId,
 };
-use api::proto::{LogsRequest, ReleaseRow};
+use api::proto::ReleaseRow;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// Largest number of services that are shown one by one.
 const SHOWN_MAX: usize = 8;
 /// Number of lines that are shown of a failed task's output.
 const LOG_LINES: u64 = 10;
-/// Longest time to wait for the output of a failed task.
-const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// Largest number of starting tasks that are shown with their output.
+const STARTS_MAX: usize = 4;
 /// Time after which the reason of a wait for a route is shown. Most programs listen sooner.
 const ROUTE_QUIET_MS: u64 = 2_000;
 
@@ -42,17 +42,20 @@ pub fn progress_of(row: &ServiceRow) -> ServiceProgress {
 }
 
 /// The lines of one wait.
-pub struct Screen {
+pub struct Screen<'a> {
+    client: &'a Client,
     progress: Progress,
     is_quiet: bool,
     printed: BTreeSet<String>,
-    /// The last task that has failed: name and id.
-    failed: Option<(String, TaskId)>,
+    /// Failed tasks whose output has been read.
+    failed: BTreeSet<TaskId>,
+    starts: Vec<Start>,
 }
 
-impl Screen {
-    pub fn new(is_quiet: bool) -> Self {
+impl<'a> Screen<'a> {
+    pub fn new(client: &'a Client, is_quiet: bool) -> Self {
         Self {
+            client,
             progress: if is_quiet {
                 Progress::quiet()
             } else {
@@ -60,7 +63,8 @@ impl Screen {
             },
             is_quiet,
             printed: BTreeSet::new(),
-            failed: None,
+            failed: BTreeSet::new(),
+            starts: Vec::new(),
         }
     }
 
@@ -71,7 +75,7 @@ impl Screen {
     }
 
     /// Shows the leader's work for a release, or else its services.
-    pub fn show_release(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) {
+    pub async fn show_release(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) {
         release.remarks().iter().for_each(|it| self.print_once(it));
         match release.known_phase() {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring)
@@ -79,7 +83,7 @@ impl Screen {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring) => {
                 self.progress.show(&release.activity)
             }
-            _ => self.show(rows),
+            _ => self.show(rows).await,
         }
         if release.failure().is_none() && !release.reason.is_empty() {
             self.progress.show(&release.reason);
@@ -94,7 +98,11 @@ impl Screen {
     }
 
     /// Shows the numbers of tasks, and prints each new reason once.
-    pub fn show(&mut self, rows: &[ServiceRow]) {
+    pub async fn show(&mut self, rows: &[ServiceRow]) {
+        if self.is_quiet {
+            return;
+        }
+        let mut earlier = std::mem::take(&mut self.starts);
         let (mut counts, mut waiting, mut worst) = (Vec::new(), Vec::new(), Stage::Works);
         for row in rows {
             let (name, progress) = (&row.service.spec.name, progress_of(row));
@@ -112,14 +120,30 @@ impl Screen {
             if let Some(why) = update.map(|it| &it.message).filter(is_told) {
                 self.print_once(&message!("{name}: {why}"));
             }
+            let is_terminal = self.progress.is_terminal();
+            let starting = progress
+                .starting_task
+                .filter(|_| self.starts.len() < STARTS_MAX);
+            let is_live = is_terminal
+                && starting.is_some()
+                && progress.stage == Stage::Starting
+                && !progress.text.is_warning();
             // The error repeats the text of a failure.
-            if progress.stage != Stage::Failed && !row.service.is_halted() {
+            if progress.stage != Stage::Failed && !row.service.is_halted() && !is_live {
                 self.print_once(&progress.text);
             }
-            let is_new =
-                progress.stage >= Stage::Retrying || update.is_some_and(|it| !it.cause.is_none());
-            if let Some(task) = progress.failed_task.filter(|_| is_new) {
-                self.failed = Some((progress.failed_name, task));
+            if let Some(task) = progress
+                .failed_task
+                .filter(|task| self.failed.insert(*task))
+            {
+                self.print_output(task, &progress.failed_name).await;
+            }
+            if let Some(task) = starting {
+                let known = earlier.extract_if(.., |start| start.task == task).next();
+                let mut start = known.unwrap_or_else(|| Start::new(task, &progress.starting_name));
+                let line = start.update(self.client, &progress, is_terminal).await;
+                self.print_once(&line.filter(|_| !is_terminal).unwrap_or_default().into());
+                self.starts.push(start);
             }
             worst = worst.max(progress.stage);
             waiting.extend((progress.stage > Stage::Watched).then_some(name.as_str()));
@@ -135,7 +159,7 @@ impl Screen {
             .map(|it| it.wanted.saturating_sub(it.completed))
             .sum();
         let is_updating = rows.iter().any(|it| it.service.proven.is_some());
-        self.progress.show(&match counts.len() {
+        let mut status = match counts.len() {
             _ if worst == Stage::Watched && is_updating => {
                 "watching the new tasks for failures".to_owned()
             }
@@ -145,46 +169,49 @@ impl Screen {
                 "{running}/{wanted} tasks run, waiting for {}",
                 few(waiting.iter().copied())
             ),
-        });
-        if worst >= Stage::Retrying {
-            let text = format!("waiting for {} (Ctrl-C only stops the wait)", few(waiting));
-            self.progress.show_on_terminal(&text);
+        };
+        if self.progress.is_terminal() {
+            if worst >= Stage::Retrying {
+                status = format!("waiting for {} (Ctrl-C only stops the wait)", few(waiting));
+            }
+            status.extend(
+                self.starts
+                    .iter()
+                    .flat_map(Start::lines)
+                    .map(|line| format!("\n{line}")),
+            );
+        }
+        self.progress.show(&status);
+    }
+
+    /// Prints the end of a task's output, unless an earlier attempt has ended with the same line.
+    async fn print_output(&mut self, task: TaskId, name: &str) {
+        let lines = last_output(self.client, task, LOG_LINES).await;
+        // Times, process ids and the numbers of replicas differ between attempts.
+        let key = lines
+            .last()
+            .map(|last| format!("{name}{last}").replace(|c: char| c.is_ascii_hexdigit(), ""));
+        if key.is_some_and(|key| self.printed.insert(key)) {
+            let lines =
+                String::from_iter(lines.iter().map(|line| format!("\n{OUTPUT_MARK}{line}")));
+            crate::screen::print(format_args!("  last output of {name}:{lines}"));
         }
     }
 
-    /// Ends the spinner. After a failure, prints the last lines of the task that has failed last.
-    pub async fn finish(self, client: &Client, has_failed: bool) {
-        drop(self.progress);
-        let Some((name, id)) = self.failed.filter(|_| has_failed && !self.is_quiet) else {
-            return;
-        };
-        let request = LogsRequest {
-            target: id.to_string(),
-            tail: Some(LOG_LINES),
-            ..LogsRequest::default()
-        };
-        let read = async {
-            let mut lines = Vec::new();
-            let mut stream = client.control().logs(request).await?.into_inner();
-            while let Some(record) = stream.message().await? {
-                let line = api::text::printable(&String::from_utf8_lossy(&record.line));
-                lines.extend(
-                    record
-                        .notice
-                        .is_empty()
-                        .then(|| format!("    | {}", line.trim_end())),
-                );
+    /// Ends the spinner after Ctrl-C, and leaves the reasons on the terminal.
+    pub fn interrupt(self) {
+        self.progress.finish();
+        let starts = self.starts.iter().filter(|_| self.progress.is_terminal());
+        starts.flat_map(Start::lines).for_each(crate::screen::print);
+    }
+
+    /// Ends the spinner. If the wait has failed although no task has, prints the output of those that are still starting.
+    pub async fn finish(mut self, has_failed: bool) {
+        self.progress.finish();
+        if has_failed && self.failed.is_empty() {
+            for start in std::mem::take(&mut self.starts) {
+                self.print_output(start.task, &start.name).await;
             }
-            Ok::<_, tonic::Status>(lines)
-        };
-        // The output only helps to understand the error, which follows in any case.
-        if let Ok(Ok(lines)) = tokio::time::timeout(LOG_TIMEOUT, read).await
-            && !lines.is_empty()
-        {
-            crate::screen::print(format_args!(
-                "  last output of {name}:\n{}",
-                lines.join("\n")
-            ));
         }
     }
 }

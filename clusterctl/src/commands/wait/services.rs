@@ -56,7 +56,7 @@ pub struct Wait<'a> {
 struct Waiting<'a> {
     wait: &'a Wait<'a>,
     client: &'a Client,
-    screen: Screen,
+    screen: Screen<'a>,
     /// Start of the time that `--timeout` limits.
     begun: Instant,
     /// Start of each service's present trouble.
@@ -94,7 +94,7 @@ impl Wait<'_> {
         let mut waiting = Waiting {
             wait: self,
             client,
-            screen: Screen::new(self.is_quiet),
+            screen: Screen::new(client, self.is_quiet),
             begun: Instant::now(),
             troubled: BTreeMap::new(),
             updating: BTreeSet::new(),
@@ -106,10 +106,13 @@ impl Wait<'_> {
         let poll = async |_: &mut Progress| Ok(waiting.poll().await?.then_some(()));
         let waited = follow::until_with(Progress::quiet(), patience, "the change", poll).await;
         let failure = match &waited {
-            Err(error) if error.is::<Interrupted>() => return waited,
+            Err(error) if error.is::<Interrupted>() => {
+                waiting.screen.interrupt();
+                return waited;
+            }
             outcome => outcome.as_ref().err().map(ToString::to_string),
         };
-        waiting.screen.finish(client, failure.is_some()).await;
+        waiting.screen.finish(failure.is_some()).await;
         if !self.is_quiet {
             // The outcome stands without these warnings.
             let shown = findings::show(client, &self.filter, failure.as_deref());
@@ -144,9 +147,9 @@ impl Waiting<'_> {
         rows.retain(|row| row.service.spec.schedule.is_none());
         let open = Vec::from_iter(rows.iter().filter(|row| !self.has_reached(row)));
         let is_done = match &release {
-            Some(release) => self.follow(release, &rows)?,
+            Some(release) => self.follow(release, &rows).await?,
             None => {
-                self.screen.show(&rows);
+                self.screen.show(&rows).await;
                 rows.iter().try_for_each(|row| self.check(row))?;
                 open.is_empty() && self.routes_answer(&rows).await?
             }
@@ -160,9 +163,9 @@ impl Waiting<'_> {
     }
 
     /// Shows a release, and returns true once it has succeeded.
-    fn follow(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) -> Result<bool> {
+    async fn follow(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) -> Result<bool> {
         let has_timeout = self.wait.timeout.timeout.is_some();
-        self.screen.show_release(release, rows);
+        self.screen.show_release(release, rows).await;
         if !release.activity.is_empty() && !has_timeout {
             // A backup or a download may take any time.
             self.begun = Instant::now();
@@ -390,9 +393,11 @@ impl Waiting<'_> {
             None if is_advised => Cure::new("to see the ways out", Command::status()),
             None => Cure::new("to see the state of the cluster", Command::status()),
         };
-        let facts = facts
-            .iter()
-            .map(|it| if is_advised { it.cause() } else { it }.to_owned());
+        let facts = facts.iter().flat_map(|fact| match fact.advice() {
+            _ if is_advised => vec![fact.cause().to_owned()],
+            advice if advice.is_empty() || advice.has_command() => vec![fact.as_str().to_owned()],
+            advice => vec![fact.cause().to_owned(), advice.to_string()],
+        });
         Failure {
             facts: facts.collect(),
             cure,

@@ -1,0 +1,71 @@
+//! Details of a service's progress that explain it to a user, and decide nothing.
+
+use api::model::{
+    FailureCause, Message, Reason, Service, ServiceProgress, ServiceStage as Stage, Task, TaskState,
+};
+use api::state::State;
+use api::{advice, message, warning};
+use std::cmp::Reverse;
+
+/// Adds the task whose output explains a failure, and the symptoms that nodes report.
+pub(super) fn add(
+    state: &State,
+    service: &Service,
+    mut progress: ServiceProgress,
+) -> ServiceProgress {
+    if let Some(task) = failed_task(state, service, progress.stage) {
+        (progress.failed_task, progress.failed_name) = (Some(task.id), task.name());
+    }
+    if progress.text.is_empty() && (progress.stage > Stage::Works || progress.surplus > 0) {
+        let running = state
+            .tasks_of_service(service.id)
+            .filter(|task| !task.status.state.is_ended());
+        let symptoms = running.filter_map(|task| symptom(state, service, task));
+        progress.text = symptoms.max_by_key(Message::is_warning).unwrap_or_default();
+    }
+    progress
+}
+
+fn failed_task<'a>(state: &'a State, service: &Service, stage: Stage) -> Option<&'a Task> {
+    let update = service
+        .update
+        .as_ref()
+        .filter(|update| !update.state.has_ended() && !update.cause.is_none());
+    // After an automatic rollback, the tasks that have failed are outdated.
+    let is_undone = update.is_some() && service.paused().is_none();
+    let tasks = state.tasks_of_service(service.id).map(AsRef::as_ref);
+    let tasks = tasks.filter(|task| state.is_current(service, task) != is_undone);
+    match update.map(|update| update.cause) {
+        None if stage < Stage::Retrying => None,
+        // The first task of the release has had the most requests.
+        Some(FailureCause::Requests) => tasks
+            .filter(|task| {
+                task.status.state == TaskState::Running || task.status.ready_ms.is_some()
+            })
+            .max_by_key(|task| (task.template_revision, Reverse(task.meta.created_at))),
+        _ => tasks
+            .filter(|task| {
+                task.has_exited() && (task.status.state == TaskState::Failed || !service.spec.job)
+            })
+            .max_by_key(|task| task.meta.created_at),
+    }
+}
+
+fn symptom(state: &State, service: &Service, task: &Task) -> Option<Message> {
+    let (name, why) = (&service.spec.name, task.status.message.clone());
+    match why.reason()? {
+        Reason::OutOfMemory if state.is_current(service, task) => {
+            Some(warning!("service {name}").joined(": ", why))
+        }
+        // This release may be the one that adds the init.
+        Reason::IgnoresSignal if !service.spec.template.container.init => Some(
+            warning!("service {name} is slow to stop: {why}").and(advice!(
+                "add \"init: true\" to the service, or handle the signal in the program"
+            )),
+        ),
+        Reason::IgnoresSignal | Reason::StopsSlowly => {
+            Some(message!("waiting for an old task of {name}: {why}"))
+        }
+        _ => None,
+    }
+}

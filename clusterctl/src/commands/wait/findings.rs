@@ -5,7 +5,7 @@ use crate::commands::rows::{ServiceRow, convert_rows};
 use crate::commands::status::findings::of_status;
 use crate::screen;
 use anyhow::Result;
-use api::model::{Finding, FindingKind as Kind, SubjectKind};
+use api::model::{Finding, FindingKind as Kind, Severity, SubjectKind};
 use api::proto::{GetStatusRequest, ListServicesRequest};
 use std::collections::BTreeSet;
 
@@ -47,10 +47,15 @@ pub async fn show(
         Kind::TasksMissing => is_untold(&found.object.name),
         Kind::Update => has_failed && is_untold(&found.object.name),
         Kind::NodeDown | Kind::DiskFull => has_failed,
+        // The change that has caused these has printed them.
+        Kind::DataChange | Kind::UnusedCopy => false,
         _ => {
             has_failed
                 && found.object.kind == SubjectKind::Volume
                 && stacks.contains(found.object.stack.as_str())
+                && (found.severity == Severity::Fault
+                    || found.kind == Kind::Restore
+                    || told.contains(found.object.name.as_str()))
         }
     };
     found.retain(|found| found.needs_attention() && is_relevant(found));

@@ -125,8 +125,8 @@ impl<'a> Report<'a> {
     /// Prints the result of a change that works. `line` is the one that scripts read.
     pub fn success(&self, done: &DeployStackReply, line: String) -> Result<()> {
         let Some(number) = done
-            .restores
-            .or(done.release)
+            .release
+            .or(done.restores)
             .filter(|_| screen::is_brief())
         else {
             return output::line(line);
@@ -135,9 +135,12 @@ impl<'a> Report<'a> {
             urls if urls.is_empty() => urls,
             urls => format!(" at {urls}"),
         };
+        let restored = done.restores.filter(|earlier| *earlier != number);
+        let restored =
+            restored.map_or_else(String::new, |earlier| format!(" (a rollback to {earlier})"));
         let seconds = self.begun.elapsed().as_secs().max(1);
         output::line(format!(
-            "Release {number} is live{place} after {seconds} s."
+            "Release {number}{restored} is live{place} after {seconds} s."
         ))
     }
 }

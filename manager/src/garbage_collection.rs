@@ -1,6 +1,6 @@
 //! Garbage collection: finds objects of the replicated state that nothing needs any more. Pure.
 
-use crate::findings::data_changes;
+use crate::findings::{acknowledged, data_changes};
 use api::model::{
     DataChange, Former, KeptPolicy, MountSource, Network, NetworkId, PayloadId, Timestamp,
 };
@@ -21,6 +21,7 @@ pub fn all(state: &State, at: Timestamp) -> Vec<Op> {
         .filter(|(_, lasts)| !lasts);
     ops.extend(ended.map(|(it, _)| Op::remove_record::<DataChange>(it.name)));
     ops.extend(kept_policies(state));
+    ops.extend(acknowledged::outdated(state));
     ops
 }
 

@@ -174,6 +174,7 @@ commands! {
         user_add_admin(): None = "clusterctl user add NAME --role admin";
         user_ls(): None = "clusterctl user ls";
         user_update(user): None = "clusterctl user update {}";
+        volume_acknowledge(volume): None = "clusterctl volume acknowledge {}";
         volume_backup(volume): None = "clusterctl volume backup {}";
         volume_create_here(volume): None = "clusterctl volume create --node self {}";
         volume_dump(repository: Option<&str>, snapshot, volume): None = "clusterctl volume dump[ --from {}] --snapshot {} {}";

@@ -18,6 +18,7 @@ impl From<&Record> for proto::Record {
             RecordBody::DnsZone(body) => Body::DnsZone((&**body).into()),
             RecordBody::StackSource(body) => Body::StackSource((&**body).into()),
             RecordBody::KeptPolicy(body) => Body::KeptPolicy((&**body).into()),
+            RecordBody::KeptCopy(body) => Body::KeptCopy((&**body).into()),
             RecordBody::DataChange(body) => Body::DataChange((&**body).into()),
         };
         Self {
@@ -45,6 +46,7 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::StackSource(body)) => RecordBody::StackSource(Box::new(body.try_into()?)),
             Some(Body::KeptPolicy(body)) => RecordBody::KeptPolicy(Box::new(body.try_into()?)),
             Some(Body::DataChange(body)) => RecordBody::DataChange(Box::new(body.try_into()?)),
+            Some(Body::KeptCopy(body)) => RecordBody::KeptCopy(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };
         Ok(Self {

@@ -1,6 +1,6 @@
 //! Effects of a change on the data of services, or on its protection.
 
-use super::ServiceId;
+use super::{NodeId, ServiceId};
 use crate::wire::Proto;
 
 /// An effect that the change's user is told. As a record, it is a finding while it lasts, and needs
@@ -49,4 +49,13 @@ impl DataChange {
         let kind = crate::proto::DataChangeKind::from(self.kind) as i32;
         format!("{kind} {} {}", self.service, self.data)
     }
+}
+
+/// An unused copy of a volume that a user keeps on purpose. As a record, it needs [`LEVEL_0_5`](super::LEVEL_0_5).
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct KeptCopy {
+    /// Node that has the copy.
+    pub node: NodeId,
+    /// Name of the copy on that node.
+    pub volume: String,
 }

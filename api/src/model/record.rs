@@ -1,7 +1,7 @@
 //! Records: small objects that have a name and are replaced as a whole. They share one table.
 
 use super::{
-    Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptPolicy, Meta, Release,
+    Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptCopy, KeptPolicy, Meta, Release,
     RouteSettings, StackSource,
 };
 use crate::wire::Proto;
@@ -51,6 +51,7 @@ pub enum RecordKind {
     StackSource,
     KeptPolicy,
     DataChange,
+    KeptCopy,
 }
 
 impl RecordKind {
@@ -68,6 +69,7 @@ impl RecordKind {
             Self::StackSource => "source",
             Self::KeptPolicy => "policy of volume",
             Self::DataChange => "change of data",
+            Self::KeptCopy => "kept copy",
         }
     }
 }
@@ -129,5 +131,6 @@ contents!(
     DnsZone,
     StackSource,
     KeptPolicy,
-    DataChange
+    DataChange,
+    KeptCopy
 );

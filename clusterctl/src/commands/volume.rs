@@ -1,5 +1,6 @@
 //! `clusterctl volume`
 
+mod acknowledge;
 mod backup;
 mod create;
 mod doubt;
@@ -110,6 +111,7 @@ Examples:
     Export(export::Args),
     Import(import::Args),
     Forget(forget::Args),
+    Acknowledge(acknowledge::Args),
 }
 
 /// Returns a volume and a node, where `self` is this node. Without a node, the leader chooses.
@@ -202,6 +204,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Sync(args) => sync::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,
         Command::Import(args) => import::run(client, args).await,
+        Command::Acknowledge(args) => acknowledge::run(client, args).await,
         Command::Forget(args) => forget::run(client, args).await,
         Command::Prune(args) => prune::run(client, args).await,
     }

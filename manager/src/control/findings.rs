@@ -2,13 +2,15 @@
 
 pub(super) use crate::leader::findings::{all, current, facts, manager, sized};
 
-use super::Control;
+use super::{Change, Control};
 use crate::backup;
-use crate::findings::{backups, losses};
+use crate::findings::{acknowledged, backups, losses};
 use crate::leader::findings::{gather, linked, of_workloads};
+use crate::refusal::{OLD_MANAGER, Refusal};
 use api::findings::of_status;
-use api::model::{Finding, FindingKind};
-use api::proto::{ClusterStatus, Findings, ListFindingsRequest};
+use api::message;
+use api::model::{Finding, FindingKind, LEVEL_0_5, data_title};
+use api::proto::{ClusterStatus, Done, Findings, ListFindingsRequest, VolumePlace};
 use api::state::State;
 use rpc::now;
 use tonic::Status;
@@ -16,6 +18,24 @@ use tonic::Status;
 pub async fn list(control: &Control, _: ListFindingsRequest) -> Result<Findings, Status> {
     let read = |state: &State| to_proto(&visible(control, state, gather(control, state)));
     control.read(read).await
+}
+
+/// Ends the warnings about intended changes of a volume.
+pub async fn acknowledge(control: &Control, request: VolumePlace) -> Result<Done, Status> {
+    let change = control.change(
+        |state, _| match acknowledged::changes(state, &request.name) {
+            _ if state.level() < LEVEL_0_5 => Err(Refusal::first(OLD_MANAGER.to_string())),
+            ops if ops.is_empty() => Err(Refusal::not_found(message!(
+                "{} has no warning about a change", data_title(&request.name);
+                "to see all warnings: {command}" => status()
+            ))),
+            ops => Ok(Change {
+                ops,
+                answer: Done {},
+            }),
+        },
+    );
+    change.await
 }
 
 /// Returns the findings that a diagnosis adds to its own. It examines managers, nodes and their network itself.

@@ -140,6 +140,7 @@ delegate! {
     remove_blob(RemovePayloadRequest) -> RemovePayloadReply = payloads::remove,
     list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list => stack_view::volumes => texts::hidden,
     remove_volume(RemoveVolumeRequest) -> RemoveVolumeReply = node_work::remove_volume,
+    acknowledge_volume(VolumePlace) -> Done = findings::acknowledge,
     forget_volume(VolumePlace) -> VolumePlace = volumes::content::forget,
     export_volume(VolumePlace) -> ReplyStream<DataChunk> = volumes::content::export => while_admitted,
     move_volume(VolumePlace) -> MoveStatus = volumes::moves::start,

@@ -30,7 +30,10 @@ pub(super) fn describe(
         }),
         RecordKind::DnsZone => zone(content(old), content(new)),
         RecordKind::StackSource => source(content(old), content(new)),
-        RecordKind::Issuer | RecordKind::KeptPolicy | RecordKind::DataChange => None,
+        RecordKind::Issuer
+        | RecordKind::KeptPolicy
+        | RecordKind::DataChange
+        | RecordKind::KeptCopy => None,
         RecordKind::Release => return release(content(old), content(new)?),
     };
     change.map(|(action, message)| ClusterEvent {

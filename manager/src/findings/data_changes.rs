@@ -3,8 +3,8 @@
 use api::advice;
 use api::findings::EVENT_WARNS_MS;
 use api::model::{
-    DataChange, DataChangeKind as Kind, Finding, FindingKind, Severity, Subject, SubjectKind,
-    Timestamp, is_folder,
+    DataChange, DataChangeKind as Kind, Finding, FindingKind, Message, Severity, Subject,
+    SubjectKind, Timestamp, is_folder,
 };
 use api::state::{State, Stored};
 use scheduler::volumes::protection::{Side, lasts, protection};
@@ -44,7 +44,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let lasting = all(state).into_iter().filter(|(_, lasts)| *lasts);
     let findings = lasting.filter_map(|(stored, _)| {
         let DataChange { kind, data, stack, text, .. } = stored.content;
-        let cure = match kind {
+        let cure: Message = match kind {
             Kind::SetAside | Kind::Deleted => return None,
             Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change".into(),
             Kind::Replaced | Kind::Unmounted if is_folder(data) => advice!("if you need that data, mount {data} as before"),
@@ -55,6 +55,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
             Kind::NoFailover => "if that is a mistake, undo the change".into(),
         };
+        let cure = cure.and(super::acknowledged::cure(data));
         let is_recent = now.since_ms(stored.meta.updated_at.or_long_ago(now)) < EVENT_WARNS_MS;
         let severity = if is_recent { Severity::Warning } else { Severity::Note };
         let object = Subject::named(SubjectKind::Volume, data, stack.as_deref());

@@ -10,6 +10,7 @@
 //! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
 //! and port of a finding stay the same while its problem lasts.
 
+pub(crate) mod acknowledged;
 pub(crate) mod backups;
 pub(crate) mod causes;
 mod clocks;

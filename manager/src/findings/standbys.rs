@@ -194,7 +194,9 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     let nodes = volumes.state.nodes().values();
     for node in nodes.filter(|node| node.status.state == NodeState::Ready) {
         for name in &node.description.volumes {
-            if let Some(origin) = aside_origin(name) {
+            if let Some(origin) = aside_origin(name)
+                && !super::acknowledged::is_kept(volumes.state, node.id, name)
+            {
                 let copies = found.entry(origin).or_default();
                 copies.push((name, lookup::name(node)));
             }
@@ -210,6 +212,7 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
                 format!("files that service {} had in an anonymous volume are set aside as {name} on node {node}", split_slot(slot).0),
                 vec![
                     Cure::new("a rollback brings them back. To make them a volume with a new NAME instead", Command::volume_restore_as(option, name)),
+                    super::acknowledged::cure(origin),
                     Cure::new("if you don't need them, delete them", Command::volume_rm(option, name)),
                 ],
 ));

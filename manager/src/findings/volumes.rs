@@ -1,8 +1,9 @@
 //! Volumes as objects of findings, and the findings about their copies.
 
+use super::acknowledged;
 use api::model::{
     Command, CopyState, Cure, Finding, FindingKind, Severity, Subject, SubjectKind, Timestamp,
-    data_title, is_folder,
+    aside_origin, data_title, is_folder,
 };
 use api::state::State;
 use scheduler::volumes::standby::Set;
@@ -60,6 +61,7 @@ pub fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
                     && copy.state != CopyState::Missing
                     && !copy.state.is_transient()
                     && volume.is_stale(copy.node)
+                    && !acknowledged::is_kept(state, copy.node, name)
                     && observed.demand.users(volume, copy).is_empty()
             };
             let hidden = || {
@@ -99,6 +101,7 @@ pub fn save_or_remove(node: Option<&str>, name: &str) -> Vec<Cure> {
             "if you may need its files, save them first",
             Command::volume_export(node, &format!("{name}.tar"), name),
         ),
+        acknowledged::cure(aside_origin(name).unwrap_or(name)),
         Cure::new(
             "to delete this copy and free its space",
             Command::volume_rm(node, name),

@@ -124,6 +124,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/RemoveVolume", Access::Operate, Change),
     ("Control/CreateVolume", Access::Operate, Change),
     ("Control/ForgetVolume", Access::Operate, Change),
+    ("Control/AcknowledgeVolume", Access::Operate, Change),
     ("Control/MoveVolume", Access::Operate, Change),
     ("Control/GetMove", Access::Read, Survey),
     ("Control/CancelMove", Access::Operate, Change),

@@ -617,7 +617,7 @@ fn a_run_stays_with_its_commit_when_the_leader_restarts() {
         ))?;
         let slow = git.push("Slow", &web("volumes: ['/srv:/srv:ro'], healthcheck: {test: 'test -e /srv/go', interval: 1s, start_period: 20m}"))?;
         manager.prints_soon("c stack source shop", "release 2 is switching")?;
-        let revert = git.push("Revert", &web(""))?;
+        let unrelated = git.push("Empty", "")?;
         lab.node(1).kill()?;
         lab.node(1).start()?;
         manager.prints_soon(
@@ -625,10 +625,13 @@ fn a_run_stays_with_its_commit_when_the_leader_restarts() {
             "has begun already",
         )?;
         manager.ok("touch go")?;
+        result(manager, &unrelated)?;
+        manager.prints("c stack source shop --output", "It changes no file")?;
+        let revert = git.push("Revert", &web(""))?;
         contains(&result(manager, &revert)?, &["succeeded"])?;
         let runs =
             r#"c stack source shop --format json | jq -r '.runs[] | "\(.commit) \(.release)"'"#;
-        manager.prints(runs, &format!("{revert} 3\n{slow} 2"))
+        manager.prints(runs, &format!("{revert} 3\n{unrelated} 2\n{slow} 2"))
     });
 }
 

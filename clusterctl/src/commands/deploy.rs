@@ -208,6 +208,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         message: args.message.unwrap_or_default(),
         notices: notices.digests(&project.notes),
         source_run: checkout.map_or(0, Checkout::run),
+        source_inputs: checkout.map(Checkout::inputs).unwrap_or_default(),
         ..DeployStackRequest::default()
     };
     let report = Report::begin(client, &name).await;

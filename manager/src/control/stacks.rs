@@ -76,6 +76,12 @@ pub async fn deploy(
         _ => Resolved::of_commit(control, &spec, &request.pull).await?,
     };
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());
+    let inputs = &request.source_inputs;
+    let digest = commit_of.as_ref().map(|stack| {
+        blocking(|| {
+            crate::sources::output::digest(&control.sources, stack, request.source_run, inputs)
+        })
+    });
     let reply = Control {
         commit_of,
         ..control.clone()
@@ -101,13 +107,11 @@ pub async fn deploy(
         }?;
         images.annotate(state, &pinned, &mut answer);
         // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
-        if let Some(number) = answer.release.filter(|_| request.source_run != 0) {
+        if let Some((number, digest)) = answer.release.zip(digest.clone()) {
             let mut source = sources::find(state, &spec.name)?.clone();
-            source
-                .runs
-                .iter_mut()
-                .take(1)
-                .for_each(|run| run.release = number);
+            if let Some(run) = source.runs.first_mut() {
+                (run.release, run.inputs, run.digest) = (number, inputs.clone(), digest);
+            }
             ops.push(state.put_record(&spec.name, source));
         }
         Ok(Change { ops, answer })

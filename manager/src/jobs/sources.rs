@@ -191,6 +191,8 @@ impl Work for Deploy {
                 .update(leader, |_, stored| stored.clone_from(&run))
                 .await;
         }
+        // On a full disk, the checkout fails too.
+        let _ = rpc::blocking(|| std::fs::write(&files.tree, tree.as_str()));
         let (result, facts) = match git.check_out(&files.checkout, &run.commit, &tree).await {
             Ok(missing) => deploy(leader, &state, stack, source, &run, &files, missing).await,
             Err(text) => (Err(text.to_string()), CheckoutResult::default()),

@@ -1,5 +1,6 @@
-//! The folder of the sources on one manager: `STACK/RUN.log`, and `STACK/checkout` during a run.
+//! The folder of the sources on one manager: `STACK/RUN.log`, and during a run `STACK/checkout` and its list of files, `STACK/RUN.tree`.
 
+use super::tree::Tree;
 use api::model::StackSource;
 use api::state::State;
 use std::fs::{self, DirBuilder, File};
@@ -35,7 +36,7 @@ pub(crate) fn collect(folder: &Path, state: &State) {
                 .map(|run| path(folder, &stack, run.number)),
         );
         for file in fs::read_dir(entry.path()).into_iter().flatten().flatten() {
-            if !kept.contains(&file.path()) {
+            if !kept.contains(&file.path().with_extension("log")) {
                 let _ = fs::remove_file(file.path());
             }
         }
@@ -51,10 +52,20 @@ pub(crate) fn read(folder: &Path, stack: &str, run: u64, offset: u64) -> io::Res
     Ok(data)
 }
 
+/// Returns the digest of some paths in the commit of a run in progress. It is empty if the run is on another manager. Blocks.
+pub(crate) fn digest(folder: &Path, stack: &str, run: u64, inputs: &[String]) -> String {
+    let listed = fs::read_to_string(path(folder, stack, run).with_extension("tree"));
+    listed
+        .map(|listed| Tree::new(listed).digest(inputs))
+        .unwrap_or_default()
+}
+
 /// The files of a run in progress. Dropping it removes the checkout.
 pub(crate) struct Run {
     /// Folder for the repository. The commit is written to its subfolder [`FILES`].
     pub checkout: PathBuf,
+    /// File for the list of the commit's files.
+    pub tree: PathBuf,
     log: File,
 }
 
@@ -75,6 +86,7 @@ impl Run {
         )?;
         Ok(Self {
             checkout,
+            tree: path(folder, stack, run).with_extension("tree"),
             // Clients that follow the output keep their offset when a run is repeated.
             log: File::options()
                 .create(true)
@@ -110,6 +122,7 @@ impl Run {
 impl Drop for Run {
     fn drop(&mut self) {
         // The next run removes what is left.
+        let _ = fs::remove_file(&self.tree);
         let _ = rpc::blocking(|| fs::remove_dir_all(&self.checkout));
     }
 }

@@ -11,6 +11,10 @@ impl Tree {
         Self(listed)
     }
 
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.split('\0').filter_map(|line| line.split_once('\t'))
     }

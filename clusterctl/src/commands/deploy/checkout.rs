@@ -82,14 +82,8 @@ impl Checkout {
         self.order.run
     }
 
-    /// Returns the end of the output, for the leader.
-    pub(super) fn result(&self, error: Option<&anyhow::Error>) -> String {
-        let is_passing = |cause: &(dyn std::error::Error + 'static)| {
-            let is_lost = |it: &tonic::Status| {
-                it.code() == tonic::Code::Unavailable || std::error::Error::source(it).is_some()
-            };
-            cause.is::<crate::engine::Lost>() || cause.downcast_ref().is_some_and(is_lost)
-        };
+    /// Returns the paths of the commit that have been read, or none if the stack depends on the commit's id.
+    pub(super) fn inputs(&self) -> Vec<String> {
         let read = self.inputs.borrow();
         let outermost = read
             .iter()
@@ -100,10 +94,21 @@ impl Checkout {
         } else if inputs.concat().len() > INPUT_BYTES_MAX {
             inputs = vec![String::new()];
         }
+        inputs
+    }
+
+    /// Returns the end of the output, for the leader.
+    pub(super) fn result(&self, error: Option<&anyhow::Error>) -> String {
+        let is_passing = |cause: &(dyn std::error::Error + 'static)| {
+            let is_lost = |it: &tonic::Status| {
+                it.code() == tonic::Code::Unavailable || std::error::Error::source(it).is_some()
+            };
+            cause.is::<crate::engine::Lost>() || cause.downcast_ref().is_some_and(is_lost)
+        };
         let result = CheckoutResult {
             is_deployed: self.is_deployed.get(),
             is_passing: error.is_some_and(|it| it.chain().any(is_passing)),
-            inputs,
+            inputs: self.inputs(),
         };
         match self.order.commit.is_empty() {
             true => String::new(),

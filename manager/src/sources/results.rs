@@ -5,9 +5,21 @@ use api::state::State;
 
 /// Returns the release that has the stack of a run's commit, while it is kept.
 pub(crate) fn release<'a>(state: &'a State, stack: &str, run: &SourceRun) -> Option<&'a Release> {
+    let runs = state
+        .record::<StackSource>(stack)
+        .map_or(&[][..], |source| &source.content.runs);
+    // A run that was refused has no release, and a later run of its commit may have one.
+    let is_taken = |number| {
+        runs.iter()
+            .any(|other| other.release == number && !other.is_unchanged)
+    };
     let found = state.releases(stack).find(|it| match run.release {
         // A leader before 0.5.0 has begun the run.
-        0 => it.content.commit == run.commit && it.meta.created_at >= run.at,
+        0 => {
+            it.content.commit == run.commit
+                && it.meta.created_at >= run.at
+                && !is_taken(it.content.number)
+        }
         number => it.content.number == number,
     });
     found.map(|it| it.content)
@@ -87,6 +99,35 @@ mod tests {
     use crate::testing::{apply, state_of};
     use ReleaseResult::{Failed, Succeeded};
     use api::state::Op;
+
+    #[test]
+    fn a_refused_run_stays_failed_when_a_later_run_of_its_commit_succeeds() {
+        let mut state = state_of(vec![Op::RaiseLevel(api::model::LEVEL)]);
+        let release = Release {
+            stack: "shop".into(),
+            number: 1,
+            result: Succeeded,
+            ..Release::default()
+        };
+        let run = |release, result| SourceRun {
+            release,
+            result,
+            ..SourceRun::default()
+        };
+        let source = StackSource {
+            runs: vec![run(1, RunResult::Succeeded), run(0, RunResult::Failed)],
+            ..StackSource::default()
+        };
+        let ops = vec![
+            state.put_record(&release.record_name(), release),
+            state.put_record("shop", source.clone()),
+        ];
+        apply(&mut state, ops);
+        assert_eq!(
+            present(&state, "shop", &source, &source.runs[1]).result,
+            RunResult::Failed
+        );
+    }
 
     #[test]
     fn a_commit_has_the_present_result_of_its_release() {

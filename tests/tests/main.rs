@@ -7,6 +7,7 @@ mod autolock;
 mod availability;
 mod blackbox;
 mod blips;
+mod causes;
 mod certificates;
 mod chores;
 mod clocks;

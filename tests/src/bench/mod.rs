@@ -21,6 +21,7 @@ pub mod load;
 pub mod loss;
 pub mod measure;
 pub mod memory;
+pub mod mistakes;
 pub mod net;
 pub mod ours;
 pub mod ports;

@@ -11,8 +11,8 @@ use super::{IMAGE, figure::Figure, memory, volumes::Samples};
 use crate::web::{Client, Load};
 use crate::{Lab, paths, run, wait_for};
 
-/// Names of this module's measurements.
-pub const ROWS: [&str; 2] = ["bad-releases", "many-releases"];
+/// Names of the measurements of releases.
+pub const ROWS: [&str; 3] = ["bad-releases", "many-releases", "mistakes"];
 
 const URL: &str = "http://www.bench.test/";
 const LIMIT: Duration = Duration::from_secs(300);

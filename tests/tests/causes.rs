@@ -1,0 +1,51 @@
+//! A deploy shows why a task isn't ready while it waits, and not only in its verdict.
+
+use crate::shell::in_lab;
+use anyhow::ensure;
+
+/// No task fails within the test's time, so the release gets no verdict.
+const STACK: &str = "
+x-check: &check {test: 'seq 500; echo $$((400 + 4))-not-found; exit 1', start_period: 20m}
+services:
+  slow: {<<: *idle, command: sh -c 'echo step-$$((6 + 1)); sleep 9999', healthcheck: *check}
+  greedy: {<<: *idle, command: sh -c 'dd if=/dev/zero of=/dev/null bs=200M count=1; sleep 9999', mem_limit: 64m, healthcheck: *check}
+  deaf: {image: 'busybox:1', command: sleep 2222}
+  busy: {<<: *idle}";
+const BEFORE: &str = r#"
+services:
+  deaf: {image: 'busybox:1', command: sleep 1111, stop_grace_period: 20m}
+  busy: {image: 'busybox:1', command: sh -c 'trap "" TERM; sleep 1111', init: true, stop_grace_period: 20m}"#;
+
+#[test]
+fn a_pipe_gets_each_reason_and_the_last_output_once() {
+    in_lab(1, |[node]| {
+        node.deploy(BEFORE)?;
+        node.write(STACK)?;
+        node.ok("c deploy s >said 2>&1 </dev/null &")?;
+        let parts = [
+            "s_slow.1 | step-7",
+            "s_greedy.1 on node1 starting: a process was killed: out of memory (limit 64 MiB)",
+            "s_deaf is slow to stop: its program runs as process 1 and ignores SIGTERM",
+            "s_busy: it is still running after SIGTERM",
+        ];
+        for part in parts {
+            node.prints_soon("cat said", part)?;
+        }
+        node.prints_soon("grep s_slow.1 said", "500, 404-not-found")?;
+        node.prints("c service logs s_slow", "step-7")?;
+        let said = node.ok("cat said")?;
+        ensure!(
+            parts.iter().all(|part| said.matches(part).count() == 1),
+            "{said}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn each_of_ten_mistakes_is_named() {
+    let programs = cluster_tests::paths::bin_dir().expect("the programs");
+    let named = cluster_tests::bench::mistakes::measure(&programs).expect("each cause");
+    assert_eq!(named.len(), 10);
+}

@@ -217,6 +217,10 @@ impl Agent {
             stop.clone()
                 .run_until_cancelled_owned(data_collector::run(node.clone())),
         );
+        tokio::spawn(
+            stop.clone()
+                .run_until_cancelled_owned(node.volumes.clone().tend_bin()),
+        );
         let (findings_tx, findings) = watch::channel(Default::default());
         let path_tester = PathTester {
             end: config.data_path,

@@ -1,4 +1,4 @@
-//! Deletes the files that this node has kept for services that no longer exist: volumes without a name, and project files.
+//! Removes the files of services that no longer exist: anonymous volumes go to the bin, and project files are deleted.
 //! None of them is deleted without an answer of the leader, which may have the volumes set aside instead.
 //! Also collects the local copies of volumes.
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(node: Arc<NodeContext>) {
     }
 }
 
-async fn collect(node: &NodeContext) -> Result<(), Status> {
+pub(crate) async fn collect(node: &NodeContext) -> Result<(), Status> {
     // Listed before the question, so that the answer covers each of them.
     let (slots, files) = (entries(&node.slots_dir), entries(&node.project_files.dir));
     let needed = match slots.is_empty() && files.is_empty() {
@@ -48,8 +48,9 @@ async fn collect(node: &NodeContext) -> Result<(), Status> {
     let volumes = node.volumes.clone();
     blocking(move || {
         let emptied = Vec::from_iter(slots.iter().filter(|dir| set_aside(&volumes, dir, &needed)).cloned());
-        for dir in unneeded(slots, files, &needed).chain(emptied) {
-            if let Err(error) = fs::remove_dir_all(&dir) {
+        for dir in unneeded(slots.clone(), files, &needed).chain(emptied) {
+            let kept = if slots.contains(&dir) { SlotDir::move_to_bin(&dir, &volumes) } else { Ok(()) };
+            if let Err(error) = kept.map_err(io::Error::other).and_then(|()| fs::remove_dir_all(&dir)) {
                 tracing::warn!(dir = %dir.display(), %error, "can't remove the files of a removed service");
             }
         }

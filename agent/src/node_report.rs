@@ -37,6 +37,7 @@ const STEP_BYTES: u64 = 100_000_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeReport {
     volumes: Vec<String>,
+    bin: Vec<String>,
     identities: BTreeMap<String, VolumeReport>,
     standbys: BTreeMap<String, StandbyReport>,
     removed: Vec<CopyId>,
@@ -109,6 +110,7 @@ impl NodeReport {
             removed: volumes.retention().removed(),
             paths: bind_kinds(volumes),
             volumes: names,
+            bin: volumes.in_bin(),
             slots: SlotDir::all(&SlotDir::parent(state_dir))
                 .into_iter()
                 .take(REPORTED_VOLUMES_MAX)
@@ -134,6 +136,7 @@ impl NodeReport {
     /// Adds the report to the node's description.
     pub fn add_to(&self, description: &mut NodeDescription) {
         description.volumes.clone_from(&self.volumes);
+        description.bin.clone_from(&self.bin);
         description.volume_reports = self
             .identities
             .iter()
@@ -279,6 +282,7 @@ pub(crate) async fn run(
         };
         now.data_path = findings.borrow_and_update().clone();
         now.strains = strains.borrow_and_update().clone();
+        now.strains.extend(node.volumes.early_deletions());
         let at_limit = now.network.lookups_at_limit.clone();
         now.strains.extend(at_limit.map(|name| Strain {
             kind: StrainKind::Lookups,

@@ -175,7 +175,10 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
     );
     let asked = manager.run(["sh", "-c", "echo n | clusterctl volume prune --all"])?;
     ensure!(asked.stdout.contains("Nothing was removed"), "{asked:?}");
-    let pruned = ctl(&manager, &["volume", "prune", "--all", "--force"])?;
+    let pruned = ctl(
+        &manager,
+        &["volume", "prune", "--all", "--force", "--permanent"],
+    )?;
     ensure!(
         pruned.contains("s_data (node2)\ns_tools (node2)\n"),
         "{pruned}"

@@ -1,7 +1,7 @@
 //! Creation and removal of volumes, with their events. The agent's [`agent::shared::Volumes`] stores them.
 
 use crate::{Engine, Result, names};
-use agent::shared::{ANONYMOUS_LABEL, VolumeError, VolumeInfo, VolumeRecord};
+use agent::shared::{ANONYMOUS_LABEL, Removal, VolumeError, VolumeInfo, VolumeRecord};
 use api::model::Labels;
 
 /// These methods block.
@@ -23,6 +23,7 @@ impl Engine {
             labels,
             driver_opts,
             plugin,
+            is_of_service: Some(false),
             ..VolumeRecord::default()
         };
         if self.volumes().create(&name, &record)? {
@@ -45,11 +46,16 @@ impl Engine {
         Ok(found.ok_or_else(|| VolumeError::NotFound(name.to_owned()))?)
     }
 
-    /// Removes a volume that no container or task uses, and returns its size in bytes. With `force`, the node forgets a volume
+    /// Removes a volume that no container or task uses, and returns the freed bytes. With `force`, the node forgets a volume
     /// whose plugin doesn't run.
     pub fn remove_volume(&self, name: &str, force: bool) -> Result<u64> {
         let record = self.volumes().record(name);
-        let size = self.volumes().remove_volume(name, force)?;
+        let removal = if force {
+            Removal::Forced
+        } else {
+            Removal::Usual
+        };
+        let size = self.volumes().remove_volume(name, removal)?.size;
         self.publish_volume("destroy", name, record);
         Ok(size.unwrap_or(0))
     }

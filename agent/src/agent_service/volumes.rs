@@ -1,7 +1,7 @@
 //! Lists and removes the named volumes of this node.
 
 use crate::node_context::NodeContext;
-use crate::volumes::{VolumeError, VolumeInfo};
+use crate::volumes::{Removal, VolumeError, VolumeInfo};
 use api::proto::{
     AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, RemoveVolumeReply, Volume,
 };
@@ -19,7 +19,15 @@ pub(super) async fn list(
     request: AgentVolumesRequest,
 ) -> Result<AgentVolumesReply, Status> {
     let volumes = node.volumes.clone();
+    if request.in_bin {
+        // A stack may just have been removed. After an error, its anonymous volumes follow with the next collection.
+        let _ = crate::data_collector::collect(node).await;
+    }
     let listed = tokio::task::spawn_blocking(move || match request.without_sizes {
+        _ if request.in_bin => match volumes.in_bin() {
+            none if none.is_empty() => Vec::new(),
+            names => volumes.list(&names),
+        },
         true => volumes.list_without_sizes(&request.names),
         false => volumes.list(&request.names),
     })
@@ -38,18 +46,23 @@ pub(super) async fn remove(
     request: AgentRemoveVolumeRequest,
 ) -> Result<RemoveVolumeReply, Status> {
     let deadline = Instant::now() + ENDING;
+    let removal = if request.is_permanent {
+        Removal::Permanent
+    } else {
+        Removal::Usual
+    };
     let removed = loop {
         let (volumes, name) = (node.volumes.clone(), request.name.clone());
-        let removed = tokio::task::spawn_blocking(move || volumes.remove(&name)).await;
+        let removed =
+            tokio::task::spawn_blocking(move || volumes.remove_volume(&name, removal)).await;
         match removed.map_err(|error| Status::internal(error.to_string()))? {
             Err(VolumeError::InUse { .. }) if Instant::now() < deadline => sleep(RETRY).await,
             removed => break removed,
         }
     };
-    let size = removed?;
     Ok(RemoveVolumeReply {
         node: node.hostname.clone(),
-        size,
+        ..removed?
     })
 }
 

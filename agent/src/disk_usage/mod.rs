@@ -188,7 +188,7 @@ impl Shared {
         let (mut users, mut volumes) = (BTreeMap::new(), BTreeMap::new());
         for (kind, name, path) in places::all(&self.state_dir, &self.volumes, &self.tasks.list()) {
             let is_on_disk = device(&path) == device(&self.state_dir);
-            let is_volume = matches!(kind, DiskUse::Volume | DiskUse::SetAside)
+            let is_volume = matches!(kind, DiskUse::Volume | DiskUse::SetAside | DiskUse::Bin)
                 && !api::model::is_folder(&name);
             if !is_on_disk && !is_volume {
                 continue;

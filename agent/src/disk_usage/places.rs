@@ -39,6 +39,9 @@ pub(super) fn all(state_dir: &Path, volumes: &Volumes, tasks: &[TaskUsage]) -> V
         let kind = aside_origin(&volume.name).map_or(DiskUse::Volume, |_| DiskUse::SetAside);
         places.push((kind, volume.name, volume.mountpoint));
     }
+    for name in volumes.in_bin() {
+        places.push((DiskUse::Bin, name.clone(), volumes.mountpoint(&name)));
+    }
     for (area, path) in entries(volumes.dir()).filter(|(name, _)| name.starts_with('.')) {
         places.extend(entries(&path).map(|(name, path)| {
             match area == ".standby" && !name.starts_with('.') {

@@ -19,11 +19,20 @@ impl Volumes {
     }
 
     /// Returns the name for a copy of a volume that is set aside with the data of this time.
-    pub(super) fn free_aside_name(&self, name: &str, mut at: Timestamp) -> String {
-        while self.dir_of(&aside_name(name, at)).exists() {
+    pub(super) fn free_aside_name(&self, name: &str, at: Timestamp) -> String {
+        self.free_name(|at| aside_name(name, at), at)
+    }
+
+    /// Returns the first unused name from this time on.
+    pub(super) fn free_name(
+        &self,
+        dated: impl Fn(Timestamp) -> String,
+        mut at: Timestamp,
+    ) -> String {
+        while self.dir_of(&dated(at)).exists() {
             at = at.plus_ms(1_000);
         }
-        aside_name(name, at)
+        dated(at)
     }
 
     /// Like [`Self::set_aside_locked`], with a name from [`Self::free_aside_name`].
@@ -54,7 +63,7 @@ impl Volumes {
         self.rename_to((name, self.free_aside_name(name, at)), dir, record, reason)
     }
 
-    fn rename_to(
+    pub(super) fn rename_to(
         &self,
         (name, new_name): (&str, String),
         dir: &Path,

@@ -1,5 +1,6 @@
 //! Named volumes in directories of this node.
 
+use super::bin::Bin;
 use super::copies::read_identity;
 use super::device::Device;
 use super::directory::{
@@ -12,8 +13,10 @@ use super::prepared_binds;
 use super::record::VolumeRecord;
 use super::retention::Retention;
 use super::users::{VolumeUser, users, users_where};
+use crate::owner::Owner;
 use crate::task_dir::TaskDir;
-use api::model::MountOptions;
+use api::model::{MountOptions, bin_origin};
+use api::proto::RemoveVolumeReply;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use std::collections::BTreeMap;
@@ -45,6 +48,18 @@ struct Inner {
     changed: Notify,
     retention: Retention,
     plugins: Plugins,
+    bin: Bin,
+}
+
+/// Way in which a volume is removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    /// The files of a service go to the bin.
+    Usual,
+    /// The same, and the node forgets a volume whose plugin doesn't run.
+    Forced,
+    /// The files are deleted at once.
+    Permanent,
 }
 
 /// A volume of this node.
@@ -76,7 +91,12 @@ impl Volumes {
             changed: Notify::new(),
             retention: Retention::load(state_dir.join("agent/retained")),
             plugins,
+            bin: Bin::default(),
         }))
+    }
+
+    pub(super) fn bin(&self) -> &Bin {
+        &self.0.bin
     }
 
     pub(super) fn plugins(&self) -> &Plugins {
@@ -176,7 +196,16 @@ impl Volumes {
                 !users(&self.0.containers, name, Some(task)).is_empty()
             })?;
         }
+        let is_task = task.owner() != Some(Owner::Engine);
+        if let Some(record) = record
+            .as_mut()
+            .filter(|record| is_task && !record.may_be_of_service())
+        {
+            record.is_of_service = Some(true);
+            save(name, &dir, record)?;
+        }
         let record = record.unwrap_or_else(|| VolumeRecord {
+            is_of_service: Some(is_task),
             created_at: rpc::now().0,
             labels: options.labels.clone(),
             driver_opts: options.driver_opts.clone(),
@@ -246,6 +275,7 @@ impl Volumes {
     pub fn users(&self, name: &str) -> Vec<String> {
         let containers = self.containers(name);
         match containers.is_empty() {
+            true if self.is_put_back(name) => vec!["a restore".into()],
             true => self.retention().users(name),
             false => containers,
         }
@@ -259,7 +289,7 @@ impl Volumes {
     /// Returns the names of the containers that use a volume and are no tasks.
     pub(crate) fn single_containers(&self, name: &str) -> Vec<String> {
         users_where(&self.0.containers, name, None, |id| {
-            crate::owner::Owner::of_folder(id) == Some(crate::owner::Owner::Engine)
+            Owner::of_folder(id) == Some(Owner::Engine)
         })
     }
 
@@ -303,7 +333,8 @@ impl Volumes {
 
     /// Returns the names of the volumes whose files are on this node, sorted. Leaves out anonymous ones.
     pub fn names_with_data(&self) -> Vec<String> {
-        let mut names = self.names();
+        let mut names = self.directories();
+        names.retain(|name| bin_origin(name).is_none());
         names.retain(|name| {
             let record = self.load(name, &self.0.dir.join(name));
             // A volume with an unreadable record has data, too.
@@ -315,7 +346,7 @@ impl Volumes {
     }
 
     /// Returns the names of all directories that may be volumes, sorted.
-    fn names(&self) -> Vec<String> {
+    pub(super) fn directories(&self) -> Vec<String> {
         let entries = match fs::read_dir(&self.0.dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Vec::new(),
@@ -330,7 +361,7 @@ impl Volumes {
         names
     }
 
-    /// Returns the volumes with these names, or all if there are none.
+    /// Returns the volumes with these names, or all outside the bin if there are none.
     pub fn list(&self, names: &[String]) -> Vec<VolumeInfo> {
         let mut volumes = self.list_without_sizes(names);
         // The files of a network file system may be out of reach.
@@ -342,8 +373,10 @@ impl Volumes {
 
     /// Does the same as [`Self::list`] without reading the volumes' files.
     pub fn list_without_sizes(&self, names: &[String]) -> Vec<VolumeInfo> {
-        let mut found = self.names();
-        found.retain(|name| names.is_empty() || names.contains(name));
+        let mut found = self.directories();
+        found.retain(|name| {
+            (names.is_empty() && bin_origin(name).is_none()) || names.contains(name)
+        });
         let infos = found.into_iter().filter_map(|name| {
             let dir = self.0.dir.join(&name);
             let record = match self.load(&name, &dir) {
@@ -367,17 +400,19 @@ impl Volumes {
         infos.collect()
     }
 
-    /// Removes a volume without users, with its files, and returns their size if it is known. The files of a mounted device
-    /// or share remain there, and a plugin decides about its own.
+    /// Removes a volume without users. The files of a service go to the bin, those of a mounted device or share remain there,
+    /// and a plugin decides about its own.
     ///
     /// # Errors
     /// When there is no such volume, when it is in use, or when a file can't be removed.
-    pub fn remove(&self, name: &str) -> Result<Option<u64>, VolumeError> {
-        self.remove_volume(name, false)
-    }
-
-    /// Does the same as [`Self::remove`]. With `force`, the node forgets a volume whose plugin doesn't run.
-    pub fn remove_volume(&self, name: &str, force: bool) -> Result<Option<u64>, VolumeError> {
+    pub fn remove_volume(
+        &self,
+        name: &str,
+        removal: Removal,
+    ) -> Result<RemoveVolumeReply, VolumeError> {
+        if bin_origin(name).is_some() && removal != Removal::Permanent {
+            return Err(VolumeError::NotFound(name.to_owned()));
+        }
         check_name(name)?;
         let lock = self.lock_of(name);
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
@@ -388,27 +423,39 @@ impl Volumes {
             VolumeError::unless_used(name, &self.users(name))?;
             return self
                 .remove_from_plugin(name, &volume.record.plugin)
-                .map(|()| None);
+                .map(|()| RemoveVolumeReply::default());
         };
         VolumeError::unless_used(name, &self.users(name))?;
-        let mut size = None;
+        let mut reply = RemoveVolumeReply::default();
         if record.has_plugin() {
             match self.remove_from_plugin(name, &record.plugin) {
                 Err(VolumeError::Plugin {
                     error: super::PluginError::Absent(_),
                     ..
-                }) if force => {}
+                }) if removal == Removal::Forced => {}
                 removed => removed?,
             }
-        } else if record.driver_opts.is_empty() {
-            size = directory::size(&data_path(&dir));
-        } else {
+        } else if !record.driver_opts.is_empty() {
             unmount(name, &dir)?;
         }
         if let Some(identity) = read_identity(&dir) {
             self.retention().note_removed(identity.id);
         }
-        self.delete(name).map(|()| size)
+        if record.is_plain() {
+            let is_kept = removal != Removal::Permanent
+                && record.may_be_of_service()
+                && !directory_is_empty(name, &data_path(&dir))?;
+            if is_kept && mounts(name, &dir)?.is_empty() && self.make_room() {
+                reply.in_bin = self.move_to_bin(name, &dir, record)?;
+                return Ok(reply);
+            }
+            (reply.size, reply.had_no_room) = (directory::size(&data_path(&dir)), is_kept);
+        }
+        self.delete(name)?;
+        if reply.had_no_room {
+            self.note_early_deletion(name);
+        }
+        Ok(reply)
     }
 
     /// Deletes a volume's directory. The caller holds the volume's lock.

@@ -3,7 +3,7 @@
 //! - `mounts` decides for each mount of a service where its files come from.
 //! - `local` keeps named volumes in directories of this node: `directory` creates one, `seed` fills it from the image,
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
-//! - `standby` keeps copies of other nodes' volumes, and `aside` renames copies that were replaced.
+//! - `standby` keeps copies of other nodes' volumes, `aside` renames copies that were replaced, and `bin` keeps removed ones.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `emptied` notices a volume that has lost all its files, and `inner` keeps an image's volumes inside named ones.
 //! - `restores` fills copies from snapshots, and switches them in.
@@ -14,6 +14,7 @@
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
 mod aside;
+mod bin;
 mod copies;
 mod device;
 mod directory;
@@ -41,7 +42,7 @@ mod users;
 pub use docker_folders::is_docker_installed;
 pub(crate) use docker_folders::notice as docker_folder_notice;
 pub use error::VolumeError;
-pub use local::{VolumeInfo, Volumes};
+pub use local::{Removal, VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub(crate) use paths::kinds as path_kinds;
 pub use plugins::PluginError;

@@ -32,6 +32,9 @@ pub struct VolumeRecord {
     /// Directory at which the plugin has last mounted the volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mountpoint: Option<PathBuf>,
+    /// A service has used the volume, or may have. Absent unless a task, a container or Docker's API has created or used it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_of_service: Option<bool>,
 }
 
 impl VolumeRecord {
@@ -90,6 +93,11 @@ impl VolumeRecord {
     /// Returns true for a volume with a random name.
     pub fn is_anonymous(&self) -> bool {
         self.labels.contains_key(ANONYMOUS_LABEL)
+    }
+
+    /// Returns true unless only single containers have used the volume.
+    pub fn may_be_of_service(&self) -> bool {
+        self.is_of_service.unwrap_or(!self.is_anonymous())
     }
 
     /// Returns the driver options for messages and lists, without passwords. Any option of a plugin may contain one.

@@ -16,7 +16,7 @@ use super::error::VolumeError;
 use super::local::{Volumes, check_name, directory_is_empty, save};
 use super::mount_table::mounts_in;
 use super::record::VolumeRecord;
-use api::model::{ASIDE_LABEL, CopyId, Labels, aside_name, aside_origin, is_folder};
+use api::model::{ASIDE_LABEL, CopyId, Labels, aside_name, is_folder, kept_origin};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -148,13 +148,26 @@ impl Volumes {
         Ok(Some(files))
     }
 
+    /// Returns true if a restore has chosen this copy as its source.
+    pub(super) fn is_put_back(&self, name: &str) -> bool {
+        let is_source = |entry: fs::DirEntry| {
+            fs::read_link(entry.path().join(ASIDE)).is_ok_and(|link| link.ends_with(name))
+        };
+        api::model::bin_origin(name).is_some()
+            && fs::read_dir(self.dir_of(RESTORES))
+                .into_iter()
+                .flatten()
+                .flatten()
+                .any(is_source)
+    }
+
     /// Takes a copy that was set aside as the complete files of a restore. It keeps its name until the switch.
     pub(crate) fn choose_aside(&self, copy: &RestoredCopy, aside: &str) -> Result<(), VolumeError> {
         let (name, dir) = (&copy.name, self.restore_dir(copy.id));
         if self.is_filled(copy.id) {
             return Ok(());
         }
-        aside_origin(aside).ok_or_else(|| VolumeError::NotFound(aside.to_owned()))?;
+        kept_origin(aside).ok_or_else(|| VolumeError::NotFound(aside.to_owned()))?;
         self.plain_files(aside)?;
         self.check_switchable(name, false)?;
         self.discard_restore(copy.id)?;

@@ -1,12 +1,12 @@
-//! Volumes without a name. They belong to a slot, so its next task on this node gets them. They are deleted with their
+//! Volumes without a name. They belong to a slot, so its next task on this node gets them. They go to the bin with their
 //! service, unless a release leaves them behind: then they are set aside, and the slot takes them back when it returns.
 //!
 //! `slots/SERVICE_ID.SLOT` has one directory for each path in the container, and a file with the paths of the last task, which
 //! has the time of that task.
 
-use super::directory::{create_parent, data_path};
+use super::directory::{create_parent, data_path, remove_all};
 use super::error::VolumeError;
-use super::local::directory_is_empty;
+use super::local::{check_name, directory_is_empty};
 use super::mounts::with_image_volumes;
 use super::{VolumeRecord, Volumes};
 use crate::task_dir::TaskDir;
@@ -21,6 +21,8 @@ use std::time::{Duration, UNIX_EPOCH};
 pub(super) const ANONYMOUS: &str = "(anonymous)";
 /// File with the paths of the last task.
 const TARGETS: &str = "targets";
+/// File with the name of the slot, which the managers forget with its service.
+const NAME: &str = "name";
 /// Empty file behind [`SlotDir::has_inner_volume`].
 const INNER: &str = "inner";
 
@@ -102,18 +104,51 @@ impl SlotDir {
         }
     }
 
-    /// Takes back the last volume that was set aside from a path, unless the slot has one there or a user has mounted it.
+    /// Moves the volumes in the directory of a removed service's slot to the bin, if they have files and the disk has room.
+    pub(crate) fn move_to_bin(dir: &Path, volumes: &Volumes) -> Result<(), VolumeError> {
+        let name = fs::read_to_string(dir.join(NAME))
+            .ok()
+            .filter(|name| check_name(name).is_ok());
+        let slot = Self::at(
+            dir.to_owned(),
+            &name.unwrap_or_else(|| dir.file_name().unwrap_or_default().display().to_string()),
+        );
+        for target in slot.targets() {
+            let name = unnamed_name(&slot.name, &target);
+            if slot
+                .last_files(&target)
+                .map_or(Ok(true), |files| directory_is_empty(&name, &files))?
+            {
+                continue;
+            }
+            if volumes.make_room() {
+                create_parent(&name, volumes.dir())?;
+                volumes.move_to_bin(&name, &slot.volume(&target), VolumeRecord::default())?;
+            } else {
+                volumes.note_early_deletion(&name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the volume that a user has restored for a path, and sets the present one aside. Otherwise takes back the last one
+    /// that was set aside from there, unless the slot has one. A volume that a user has mounted stays where it is.
     pub(super) fn take_back(&self, volumes: &Volumes, target: &str) -> Result<(), VolumeError> {
         let (place, origin) = (self.volume(target), unnamed_name(&self.name, target));
-        if place.exists() {
+        let is_restored =
+            volumes.plain_files(&origin).is_ok() && volumes.containers(&origin).is_empty();
+        if is_restored {
+            self.set_aside(volumes, target)?;
+            // It is empty, or an earlier copy of files that a named volume has.
+            remove_all(ANONYMOUS, &place)?;
+        } else if place.exists() {
             return Ok(());
         }
         let names = fs::read_dir(volumes.dir()).into_iter().flatten().flatten();
         let names = names.filter_map(|entry| entry.file_name().into_string().ok());
-        let Some(name) = names
-            .filter(|it| aside_origin(it) == Some(&origin) && volumes.users(it).is_empty())
-            .max()
-        else {
+        let aside =
+            names.filter(|it| aside_origin(it) == Some(&origin) && volumes.users(it).is_empty());
+        let Some(name) = is_restored.then(|| origin.clone()).or_else(|| aside.max()) else {
             return Ok(());
         };
         create_parent(ANONYMOUS, &self.dir)?;
@@ -170,6 +205,10 @@ impl SlotDir {
         }
         if more.is_empty() {
             return Ok(());
+        }
+        if !self.dir.join(NAME).exists() {
+            // Without it, the service's id names the volumes in the bin.
+            let _ = fs::write(self.dir.join(NAME), &self.name);
         }
         let ms = self.task_created_at.0.try_into().unwrap_or(0);
         let marked = fs::File::open(&file)

@@ -185,6 +185,7 @@ commands! {
         volume_forget(node: Option<&str>, volume): Data = "clusterctl volume forget[ --node {}] {}";
         volume_inspect(volume): None = "clusterctl volume inspect {}";
         volume_ls(): None = "clusterctl volume ls";
+        volume_ls_bin(): None = "clusterctl volume ls --bin";
         volume_move(from: Option<&str>, volume, node): Pause = "clusterctl volume move[ --from {}] {} {}";
         volume_move_cancel(volume): None = "clusterctl volume move --cancel {}";
         volume_overwrite_standby(volume): Data = "clusterctl volume sync --overwrite {}";
@@ -198,6 +199,7 @@ commands! {
         volume_restore_only(snapshot, volume): Changes = "clusterctl volume restore --only --snapshot {} {}";
         volume_restore_snapshot(repository: Option<&str>, snapshot, volume): Changes = "clusterctl volume restore[ --from {}] --snapshot {} {}";
         volume_rm(node: Option<&str>, volume): Data = "clusterctl volume rm[ --node {}] {}";
+        volume_rm_permanent(node: Option<&str>, volume): Data = "clusterctl volume rm --permanent[ --node {}] {}";
         volume_snapshots(volume: Option<&str>): None = "clusterctl volume snapshots[ {}]";
 
         // Commands of the machine.

@@ -1,6 +1,7 @@
 //! Copies that are set aside: the data that a promotion or a restore has replaced, or that a release has left behind.
 //!
 //! Such a copy is an ordinary volume with a name such as `shop_db.aside-20260102-030405`. No prune removes it.
+//! A volume in the bin has such a name too, and its node deletes it after two days.
 
 use super::Timestamp;
 
@@ -8,6 +9,7 @@ use super::Timestamp;
 pub const ASIDE_LABEL: &str = "clusterd.set-aside";
 
 const SEPARATOR: &str = ".aside-";
+const BIN_SEPARATOR: &str = ".in-bin-";
 const UNNAMED: &str = ".unnamed";
 const TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
 /// Length of the date and time in the name.
@@ -18,15 +20,43 @@ const ORIGIN_LEN_MAX: usize = 255 - SEPARATOR.len() - TIME_LEN;
 /// Returns the name of a copy that is set aside at this time.
 #[must_use]
 pub fn aside_name(name: &str, at: Timestamp) -> String {
+    dated(name, SEPARATOR, at)
+}
+
+/// Returns the name in the bin of a volume that is removed at this time.
+#[must_use]
+pub fn bin_name(name: &str, at: Timestamp) -> String {
+    dated(name, BIN_SEPARATOR, at)
+}
+
+fn dated(name: &str, separator: &str, at: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(at.0).unwrap_or_default();
-    let origin = name.get(..ORIGIN_LEN_MAX).unwrap_or(name);
-    format!("{origin}{SEPARATOR}{}", time.strftime(TIME_FORMAT))
+    let origin = name
+        .get(..ORIGIN_LEN_MAX + SEPARATOR.len() - separator.len())
+        .unwrap_or(name);
+    format!("{origin}{separator}{}", time.strftime(TIME_FORMAT))
 }
 
 /// Returns the former name of a copy that was set aside, or `None` for other volumes.
 #[must_use]
 pub fn aside_origin(name: &str) -> Option<&str> {
-    let (origin, time) = name.rsplit_once(SEPARATOR)?;
+    origin(name, SEPARATOR)
+}
+
+/// Returns the former name of a volume in the bin, or `None` for other volumes.
+#[must_use]
+pub fn bin_origin(name: &str) -> Option<&str> {
+    origin(name, BIN_SEPARATOR)
+}
+
+/// Returns the former name of a copy that was set aside or is in the bin.
+#[must_use]
+pub fn kept_origin(name: &str) -> Option<&str> {
+    aside_origin(name).or_else(|| bin_origin(name))
+}
+
+fn origin<'a>(name: &'a str, separator: &str) -> Option<&'a str> {
+    let (origin, time) = name.rsplit_once(separator)?;
     let is_time = time.bytes().all(|b| b.is_ascii_digit() || b == b'-');
     (time.len() == TIME_LEN && is_time).then_some(origin)
 }
@@ -51,10 +81,10 @@ pub fn unnamed_slot(name: &str) -> Option<&str> {
     (!path.contains('.') && super::split_slot(slot).1 > 0).then_some(slot)
 }
 
-/// Returns the time at which a copy was set aside, or `None` for other volumes.
+/// Returns the time at which a copy was set aside or moved to the bin, or `None` for other volumes.
 #[must_use]
 pub fn aside_time(name: &str) -> Option<Timestamp> {
-    let (_, time) = name.rsplit_once(SEPARATOR)?;
+    let time = kept_origin(name).map(|_| &name[name.len() - TIME_LEN..])?;
     let time = jiff::civil::DateTime::strptime(TIME_FORMAT, time).ok()?;
     let time = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
     Some(Timestamp(time.timestamp().as_millisecond()))

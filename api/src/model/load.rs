@@ -51,6 +51,8 @@ pub enum StrainKind {
     DiskFilling,
     /// The resolver has given up questions of a container, at its limit of this many questions in progress.
     Lookups,
+    /// The number of removed volumes that the bin had no room for, and 1 if that is recent. The name is that of the last one.
+    BinEmptied,
     /// A kind of a later release.
     #[default]
     #[serde(other)]
@@ -87,6 +89,8 @@ pub enum DiskUse {
     /// A repository in a folder of the node.
     Repository,
     SetAside,
+    /// A removed volume that can still come back.
+    Bin,
     Images,
     BuildCache,
     /// The writable layer of a task.
@@ -103,7 +107,7 @@ pub enum DiskUse {
 
 impl DiskUse {
     /// The parts into which tables divide a disk: a field of JSON, a heading, and the kinds.
-    pub const PARTS: [(&str, &str, &[Self]); 7] = [
+    pub const PARTS: [(&str, &str, &[Self]); 8] = [
         (
             "volumes_bytes",
             "Volumes",
@@ -123,6 +127,7 @@ impl DiskUse {
         ),
         ("logs_bytes", "Logs", &[Self::Log]),
         ("other_bytes", "Other", &[Self::State, Self::Other]),
+        ("bin_bytes", "Bin", &[Self::Bin]),
     ];
 }
 
@@ -147,6 +152,7 @@ impl DiskUser {
             DiskUse::Standby => format!("the standby of volume {name}"),
             DiskUse::LocalCopies => "local copies for backups, standbys, moves and restores".into(),
             DiskUse::SetAside => format!("volume {name}, which was set aside"),
+            DiskUse::Bin => format!("the removed volume {name}"),
             DiskUse::Repository => format!("the backups in repository {name}"),
             DiskUse::State => "the cluster's state and the files of projects".into(),
             DiskUse::Images => "images".into(),
@@ -164,7 +170,7 @@ impl DiskUser {
 impl crate::proto::DiskUsage {
     /// Returns the bytes of each of [`DiskUse::PARTS`].
     #[must_use]
-    pub fn parts(&self) -> [u64; 7] {
+    pub fn parts(&self) -> [u64; 8] {
         let totals = Vec::from_iter(self.totals.iter().cloned().flat_map(DiskUser::try_from));
         DiskUse::PARTS.map(|(_, _, kinds)| {
             let own = totals.iter().filter(|it| kinds.contains(&it.kind));

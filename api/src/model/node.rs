@@ -135,6 +135,9 @@ pub struct NodeDescription {
     /// Names of the defects that keep containers from starting, such as `inodes`. Stored from level 7 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defects: Vec<String>,
+    /// Names of the removed volumes that can still come back. Stored from level 7 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bin: Vec<String>,
     /// Routes to private networks, which overlay networks should not overlap. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Ipv4Net>,

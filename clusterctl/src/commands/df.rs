@@ -30,6 +30,7 @@ Each node counts the files on the disk of its state directory, at a low priority
   CONTAINERS   files that containers have written outside their volumes
   LOGS         the output of running and ended containers
   OTHER        the cluster's state, the system, and all other files
+  BIN          removed volumes, which a node deletes after two days, or when it needs the space
 
 Examples:
   clusterctl df

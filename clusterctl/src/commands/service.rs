@@ -9,6 +9,8 @@ mod run;
 pub(super) mod schedule;
 mod settings;
 
+pub use change::restart_if_running;
+
 use super::rows::{ServiceRow, convert_rows};
 use super::{Errors, logs, tasks, wait};
 use crate::client::Client;

@@ -2,6 +2,7 @@
 
 mod acknowledge;
 mod backup;
+mod bin;
 mod create;
 mod doubt;
 mod dump;
@@ -44,7 +45,7 @@ enum Command {
     #[command(
         visible_alias = "list",
         after_help = "\
-Anonymous volumes belong to one service. They are removed with it and are not listed.
+Anonymous volumes belong to one service. They go to the bin with it, and are listed only there.
 
 Filters: name=TEXT, label=KEY or label=KEY=VALUE, node=HOSTNAME, driver=local, dangling=true for volumes that no service \
 uses.
@@ -52,6 +53,7 @@ uses.
 Examples:
   clusterctl volume ls
   clusterctl volume ls --size
+  clusterctl volume ls --bin
   clusterctl volume ls -f dangling=true
   clusterctl volume ls --format json"
     )]
@@ -64,6 +66,9 @@ Examples:
         /// Count the files, and add the column SIZE
         #[arg(short, long, conflicts_with = "quiet")]
         size: bool,
+        /// List the removed volumes that can still come back
+        #[arg(long)]
+        bin: bool,
         /// Only display volumes that match
         #[arg(short, long, value_name = "KEY=VALUE")]
         filter: Vec<String>,
@@ -80,12 +85,16 @@ Examples:
         #[arg(required = true, value_name = "VOLUME")]
         volumes: Vec<String>,
     },
-    /// Remove volumes that no service uses, with their files
+    /// Remove volumes that no service uses
     #[command(
         visible_alias = "remove",
         after_help = "\
+A volume that a service has used stays in its node's bin for two days, unless the disk is almost full. \
+`clusterctl volume ls --bin` lists it, and `clusterctl volume restore` brings it back.
+
 Examples:
   clusterctl volume rm shop_data
+  clusterctl volume rm --permanent shop_data
   clusterctl volume rm --node node2 shop_data"
     )]
     Rm {
@@ -95,6 +104,9 @@ Examples:
         /// Don't fail if a volume doesn't exist
         #[arg(short, long)]
         force: bool,
+        /// Delete the files at once, also those of a volume in the bin
+        #[arg(long)]
+        permanent: bool,
         /// Names
         #[arg(required = true, value_name = "VOLUME")]
         volumes: Vec<String>,
@@ -136,6 +148,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             format,
             quiet,
             size,
+            bin,
             filter,
         } => {
             let filters = Filters::read(&filter, &FILTERS)?;
@@ -143,11 +156,24 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 // Then the nodes also know the volumes that have too many files for a quick count.
                 super::df::measure(client, String::new()).await?;
             }
-            let (mut rows, silent) = fetch(client, Vec::new()).await?;
+            if bin {
+                super::level::require(client, api::model::LEVEL_0_5, "--bin").await?;
+            }
+            let (mut rows, silent) = list(
+                client,
+                ListVolumesRequest {
+                    names: Vec::new(),
+                    in_bin: bin,
+                },
+            )
+            .await?;
             rows.retain(|row| row.matches(&filters));
             warn(&silent);
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
+            }
+            if bin {
+                return bin::list(format.format, &rows);
             }
             let mut header = vec!["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
             header.extend(size.then_some("SIZE"));
@@ -185,12 +211,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Rm {
             node,
             force,
+            permanent,
             volumes,
         } => {
             let mut errors = Errors::default();
             for name in volumes {
                 let node = node.clone().unwrap_or_default();
-                errors.add(remove(client, name, node, force).await);
+                let request = RemoveVolumeRequest {
+                    name,
+                    node,
+                    is_permanent: permanent,
+                };
+                errors.add(remove(client, request, force).await);
             }
             errors.into_result()
         }
@@ -210,13 +242,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
 }
 
-async fn remove(client: &Client, name: String, node: String, force: bool) -> Result<()> {
-    let request = RemoveVolumeRequest {
-        name: name.clone(),
-        node,
-    };
+async fn remove(client: &Client, request: RemoveVolumeRequest, force: bool) -> Result<()> {
+    let name = request.name.clone();
     match client.control().remove_volume(request).await {
-        Ok(_) => output::line(name),
+        Ok(reply) => output::line(&name).map(|()| bin::explain(&name, reply.get_ref())),
         Err(status) if force && status.code() == tonic::Code::NotFound => Ok(()),
         Err(status) => Err(status.into()),
     }
@@ -227,7 +256,20 @@ pub async fn fetch(
     client: &Client,
     names: Vec<String>,
 ) -> Result<(Vec<VolumeRow>, Vec<SilentNode>)> {
-    let request = ListVolumesRequest { names };
+    list(
+        client,
+        ListVolumesRequest {
+            names,
+            in_bin: false,
+        },
+    )
+    .await
+}
+
+async fn list(
+    client: &Client,
+    request: ListVolumesRequest,
+) -> Result<(Vec<VolumeRow>, Vec<SilentNode>)> {
     let reply = client.control().list_volumes(request).await?.into_inner();
     Ok((rows::group(reply.volumes)?, reply.silent))
 }

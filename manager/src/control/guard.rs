@@ -26,6 +26,8 @@ pub struct Verdict {
     is_release: bool,
     /// A service gets a new volume or folder.
     has_new_data: bool,
+    /// All nodes move the anonymous volumes of removed services to their bins.
+    has_bin: bool,
     /// Volumes that have `x-backup: false`.
     waived: BTreeSet<String>,
 }
@@ -55,6 +57,7 @@ impl Verdict {
             Vec::from_iter(self.changes.iter().filter(|it| sees(it.stack.as_deref())));
         changes.sort_by_key(|it| !self.is_surprising(it));
         let changes = changes.into_iter().map(|it| match self.is_surprising(it) {
+            true if it.kind == Kind::Deleted && self.has_bin => warning!("{}, and stay in the bin for two days", it.text; "to bring them back, see {command}" => volume_ls_bin()),
             true => warning!("{}", it.text),
             false => it.text.as_str().into(),
         });
@@ -122,6 +125,10 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
     let mut verdict = Verdict {
         is_release: ops.iter().any(is_release),
         exclusive: make_exclusive(before, &after, &scope, ops)?,
+        has_bin: before
+            .nodes()
+            .values()
+            .all(|node| node.description.feature_level() >= api::model::LEVEL_0_5),
         ..Verdict::default()
     };
 

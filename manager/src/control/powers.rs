@@ -98,6 +98,7 @@ pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTre
     let request = AgentVolumesRequest {
         names: Vec::new(),
         without_sizes: true,
+        in_bin: false,
     };
     let reply = tokio::time::timeout(ANSWER_BOUND, client.list_volumes(request)).await;
     let volumes = reply.ok()?.ok()?.into_inner().volumes.into_iter();

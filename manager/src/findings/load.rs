@@ -1,7 +1,7 @@
 //! Findings about slow routes, exhausted nodes, services at their limits, and what fills a disk.
 
 use super::subject;
-use api::model::Severity::Warning;
+use api::model::Severity::{Note, Warning};
 use api::model::{
     Command, Cost, Cure, DiskUse, DiskUser, Finding, FindingKind as Kind, Node, NodeState,
     STRAIN_MINUTES, Service, Strain, StrainKind, Subject, SubjectKind, is_folder,
@@ -28,6 +28,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
                 StrainKind::Cpu | StrainKind::Memory => found.push(overloaded(node, strain)),
                 StrainKind::DiskFilling => found.extend(filling(node, strain)),
                 StrainKind::Lookups => found.push(lookups(node, strain)),
+                StrainKind::BinEmptied => found.push(bin_emptied(node, strain)),
                 _ => shared
                     .entry((strain.kind, &strain.name))
                     .or_default()
@@ -127,6 +128,25 @@ fn lookups(node: &Node, strain: &Strain) -> Finding {
     );
     let cure = "check that the name servers answer for the domains that it looks up, or let it look up fewer names at once";
     object.finding(Warning, Kind::AtLimit, cause, cure)
+}
+
+fn bin_emptied(node: &Node, strain: &Strain) -> Finding {
+    let (object, name) = (subject(node), inert(&strain.name));
+    let volumes = match strain.amount {
+        ..=1 => format!("the removed volume {name}"),
+        count => format!("{count} removed volumes, of which {name} was the last"),
+    };
+    let cause = format!(
+        "node {} had no room to keep its bin, and has deleted {volumes}",
+        object.name
+    );
+    let cure = Cure::new("to see what takes space", Command::df(&object.name));
+    object.finding(
+        if strain.reference > 0 { Warning } else { Note },
+        Kind::DiskFull,
+        cause,
+        cure,
+    )
 }
 
 fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -> Option<Finding> {
@@ -267,8 +287,9 @@ DiskUse::Task => vec![Cure::new(
 ).costing(Cost::Changes)],
 DiskUse::Container => remove(api::model::Command::container_rm(on, name)),
         DiskUse::Volume | DiskUse::SetAside if !is_folder(&user.name) && user.used_by.is_empty() && !is_used() => {
-            remove(api::model::Command::volume_rm(Some(on), name))
+            remove(api::model::Command::volume_rm_permanent(Some(on), name))
         }
+        DiskUse::Bin => remove(Command::volume_rm_permanent(Some(on), name)),
         DiskUse::Volume
             if !is_folder(&user.name) && is_used() && state.nodes().values().any(|it| has_room(it)) =>
         {

@@ -103,7 +103,7 @@ pub fn save_or_remove(node: Option<&str>, name: &str) -> Vec<Cure> {
         ),
         acknowledged::cure(aside_origin(name).unwrap_or(name)),
         Cure::new(
-            "to delete this copy and free its space",
+            "to move this copy to the bin",
             Command::volume_rm(node, name),
         ),
     ]

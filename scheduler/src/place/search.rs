@@ -166,6 +166,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             Some(node) => vec![node],
             None => self.volumes.nodes_of_slot(needs.service.id, request.slot),
         };
+        preferred.splice(..0, self.volumes.restored_for(needs.service, request.slot));
         preferred.retain(|node| refusals(node) < PREFERRED_REFUSALS_MAX);
         match claim.unwrap_or(Claim::Any(Vec::new())) {
             Claim::Wait(_) => None,

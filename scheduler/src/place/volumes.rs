@@ -26,6 +26,8 @@ pub(super) struct Volumes<'a> {
     leaving: BTreeMap<String, Vec<&'a Task>>,
     /// Nodes that report files of a slot, such as volumes without a name.
     slots: BTreeMap<(ServiceId, u32), Vec<LastUse>>,
+    /// Node on which a user has restored an anonymous volume, by the name of its slot.
+    restored: BTreeMap<&'a str, u32>,
 }
 
 impl<'a> Volumes<'a> {
@@ -38,8 +40,12 @@ impl<'a> Volumes<'a> {
             companions: companions::by_host(state),
             leaving: BTreeMap::new(),
             slots: BTreeMap::new(),
+            restored: BTreeMap::new(),
         };
         for (on, index) in view.nodes.iter().zip(0..) {
+            volumes
+                .restored
+                .extend(unnamed::restored(state, on.node).map(|slot| (slot, index)));
             for kept in unnamed::on_node(state, on.node) {
                 let nodes = volumes.slots.entry((kept.service, kept.slot)).or_default();
                 nodes.push((Reverse(kept.used_at), index));
@@ -109,6 +115,17 @@ impl<'a> Volumes<'a> {
     pub fn nodes_of_slot(&self, service: ServiceId, slot: u32) -> Vec<u32> {
         let nodes = BTreeSet::from_iter(self.slots.get(&(service, slot)).into_iter().flatten());
         nodes.into_iter().map(|(_, node)| *node).collect()
+    }
+
+    /// Returns the node on which restored files wait for a slot's next task.
+    pub fn restored_for(&self, service: &Service, slot: u32) -> Option<u32> {
+        let mut all = self.restored.iter();
+        Some(
+            *all.find(|(name, _)| {
+                api::model::split_slot(name) == (service.spec.name.as_str(), slot)
+            })?
+            .1,
+        )
     }
 
     /// Returns the services whose data decides on the node of this one: itself and its companions.

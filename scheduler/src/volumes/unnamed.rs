@@ -52,6 +52,16 @@ pub(crate) fn on_node<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Ite
         .chain(aside)
 }
 
+/// Returns the names of the slots for which a user has restored a volume on a node.
+pub(crate) fn restored<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a str> {
+    node.description.volumes.iter().filter_map(|name| {
+        let slot = unnamed_slot(name)?;
+        // The node's report alone must not attract a task.
+        let restore = state.volumes().get(name.as_str())?.last_restore.as_ref()?;
+        (restore.to == node.id).then_some(slot)
+    })
+}
+
 /// Returns all that the nodes keep for the slots of a service, and delete with it.
 pub(super) fn of_service(state: &State, service: ServiceId) -> impl Iterator<Item = Kept<'_>> {
     state.nodes().values().flat_map(move |node| {

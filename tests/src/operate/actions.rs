@@ -129,6 +129,16 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             cluster.insist("stack rm shop")?;
             act(cluster, Action::Release(Release::Good), None)
         }
+        Action::Undelete => {
+            let home = cluster.node(Place::Home(Store::Db))?.name();
+            cluster.insist("stack rm shop")?;
+            let removed =
+                cluster.insist(&format!("volume rm --node {home} {}", Store::Db.name()))?;
+            let mut commands = removed.stderr.split('`');
+            let undo = commands.find_map(|part| part.strip_prefix("clusterctl "));
+            cluster.insist(undo.context("the removal names no way back")?)?;
+            act(cluster, Action::Release(Release::Good), None)
+        }
         Action::FollowCures => cures::check(cluster),
         Action::Replace(place) => machines::replace(cluster, cluster.node(place)?),
         Action::Upgrade => machines::restart_all(cluster),

@@ -50,6 +50,8 @@ pub enum Action {
     Prune,
     /// Removes the stack and deploys it again.
     Redeploy,
+    /// Removes the stack and a volume, brings the volume back from the bin, and deploys again.
+    Undelete,
     FollowCures,
     /// Retires a node, and joins an empty machine in its place.
     Replace(Place),
@@ -124,7 +126,7 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
         vec![Action::Promote],
-        vec![Action::Prune, Action::Redeploy],
+        vec![Action::Prune, Action::Redeploy, Action::Undelete],
         vec![Action::FollowCures],
         PLACES.map(Action::Replace).into(),
         vec![Action::LoseCluster, Action::RebootAll],
@@ -219,6 +221,7 @@ impl fmt::Display for Action {
             Self::RebootAll => write!(f, "reboot-all"),
             Self::Promote => write!(f, "promote"),
             Self::Prune => write!(f, "prune"),
+            Self::Undelete => write!(f, "undelete"),
             Self::Redeploy => write!(f, "redeploy"),
             Self::FollowCures => write!(f, "follow-cures"),
             Self::Replace(place) => write!(f, "replace {place}"),

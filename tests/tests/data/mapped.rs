@@ -51,7 +51,8 @@ fn store(source: Shell<'_>) -> Result<String> {
 fn copy([manager, _, standby]: [Shell<'_>; 3]) -> Result<[String; 2]> {
     manager.prints_soon("c volume sync s_data", "")?;
     manager.ok("c volume backup s_data; c volume restore --node node1 --as restored s_data")?;
-    let restored = format!("cat {VOLUMES}/restored/_data/count; c volume rm restored >/dev/null");
+    let restored =
+        format!("cat {VOLUMES}/restored/_data/count; c volume rm --permanent restored >/dev/null");
     Ok([
         standby.ok(&format!("cat {VOLUMES}/.standby/s_data/volume/_data/count"))?,
         manager.ok(&restored)?,

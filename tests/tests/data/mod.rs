@@ -2,6 +2,7 @@
 //! shared files or by another node's sync.
 
 mod beside_a_writer;
+mod bin;
 mod binds;
 mod edits;
 mod faults;

@@ -104,7 +104,10 @@ async fn a_kept_copy_is_reused_until_it_expires_or_its_volume_is_removed() {
     assert!(!expired.exists());
     node.take(&source, Some(HOUR)).await.unwrap();
     assert_eq!(stat(), before);
-    node.instants.volumes.remove("a").unwrap();
+    node.instants
+        .volumes
+        .remove_volume("a", crate::volumes::Removal::Permanent)
+        .unwrap();
     node.instants.collect();
     node.settle(&source).await;
     assert!(!path.exists());

@@ -101,7 +101,14 @@ fn a_name_that_is_unsafe_as_a_directory_is_refused() {
     for name in ["", ".", "..", "a/b", "-a", "a\0"] {
         let refused = |error| matches!(error, VolumeError::Name(_));
         assert!(refused(node.open(name, None).unwrap_err()), "{name:?}");
-        assert!(refused(node.volumes.remove(name).unwrap_err()), "{name:?}");
+        assert!(
+            refused(
+                node.volumes
+                    .remove_volume(name, Removal::Permanent)
+                    .unwrap_err()
+            ),
+            "{name:?}"
+        );
     }
 }
 
@@ -133,13 +140,26 @@ fn only_an_unused_volume_is_removed() {
     let node = node();
     let task = node.task(1, &["data"]);
     let data = node.open("data", Some(&node.seed("file"))).unwrap();
-    let refused = node.volumes.remove("data").unwrap_err().to_string();
+    let refused = node
+        .volumes
+        .remove_volume("data", Removal::Permanent)
+        .unwrap_err()
+        .to_string();
     assert_eq!(refused, "volume data is in use by web.1");
     node.volumes.release(&task).unwrap();
     assert!(data.join("file").exists());
-    assert!(node.volumes.remove("data").unwrap().is_some());
+    assert!(
+        node.volumes
+            .remove_volume("data", Removal::Permanent)
+            .unwrap()
+            .size
+            .is_some()
+    );
     assert!(!node.dir.path().join("volumes/data").exists());
-    let missing = node.volumes.remove("data").unwrap_err();
+    let missing = node
+        .volumes
+        .remove_volume("data", Removal::Permanent)
+        .unwrap_err();
     assert!(matches!(missing, VolumeError::NotFound(_)), "{missing}");
 }
 
@@ -174,7 +194,9 @@ fn a_device_is_mounted_until_its_last_task_ends() {
         node.volumes.list(&[])[0].record.driver_opts,
         options.driver_opts
     );
-    node.volumes.remove("fast").unwrap();
+    node.volumes
+        .remove_volume("fast", Removal::Permanent)
+        .unwrap();
     assert!(node.volumes.list(&[]).is_empty());
 }
 
@@ -202,7 +224,9 @@ fn removing_a_bound_directory_keeps_its_files() {
     );
     node.volumes.release(&task).unwrap();
     node.volumes.release(&node.task(2, &["bound"])).unwrap();
-    node.volumes.remove("bound").unwrap();
+    node.volumes
+        .remove_volume("bound", Removal::Permanent)
+        .unwrap();
     assert!(source.join("file").exists());
 }
 

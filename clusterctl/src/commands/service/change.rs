@@ -285,20 +285,40 @@ fn keep_build(service: &mut StackService, keep: bool) {
     service.spec.template.container.pinned_image = keep.then(PinnedImage::default);
 }
 
+fn force(mut service: StackService) -> Result<StackService> {
+    let name = &service.spec.name;
+    ensure!(
+        service.spec.schedule.is_none(),
+        message!("service {name} runs on a schedule"; "{command} runs it now" => service_run(&name))
+    );
+    service.spec.template.force += 1;
+    let policy = service.spec.template.container.pull_policy;
+    keep_build(&mut service, policy != PullPolicy::Always);
+    Ok(service)
+}
+
+/// Restarts a service and waits for it, unless it doesn't exist, has no replicas or is a job. Returns true if it was restarted.
+pub async fn restart_if_running(
+    client: &Client,
+    name: &str,
+    timeout: wait::TimeoutArg,
+) -> Result<bool> {
+    let all = super::fetch(client, api::proto::ListServicesRequest::default()).await?;
+    let runs = all
+        .iter()
+        .any(|row| row.service.spec.name == name && row.wanted > 0 && !row.service.spec.job);
+    if runs {
+        change(client, name, force).await?;
+        wait::Wait::for_services(vec![name.into()], wait::Goal::Updated, timeout)
+            .run(client)
+            .await?;
+    }
+    Ok(runs)
+}
+
 pub async fn restart(client: &Client, args: Restart) -> Result<()> {
     let mut names = Vec::new();
     for service in &args.services {
-        let force = |mut service: StackService| {
-            let name = &service.spec.name;
-            ensure!(
-                service.spec.schedule.is_none(),
-                message!("service {name} runs on a schedule"; "{command} runs it now" => service_run(&name))
-            );
-            service.spec.template.force += 1;
-            let policy = service.spec.template.container.pull_policy;
-            keep_build(&mut service, policy != PullPolicy::Always);
-            Ok(service)
-        };
         let (name, _) = change(client, service, force).await?;
         output::line(&name)?;
         names.push(name);

@@ -11,11 +11,11 @@ use api::proto::RemoveVolumeRequest;
 use api::warning;
 use std::io::{self, Write};
 
-/// Remove unused volumes from all nodes, with their files
+/// Remove unused volumes from all nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Anonymous volumes need no pruning: they are removed with their service, or set aside if a deploy leaves them behind. Named volumes are removed only with --all, \
-unless a service uses them, even one without running tasks.
+unless a service uses them, even one without running tasks. Those that a service has used stay in the bin for two days.
 
 Examples:
   clusterctl volume prune --all
@@ -27,6 +27,9 @@ pub struct Args {
     /// Don't ask for confirmation
     #[arg(short, long)]
     force: bool,
+    /// Delete the files at once, instead of moving them to the bin
+    #[arg(long)]
+    permanent: bool,
     /// Only remove volumes that match, such as label=KEY=VALUE
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
@@ -85,11 +88,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         let request = RemoveVolumeRequest {
             name: volume.name.clone(),
             node: volume.node_id,
+            is_permanent: args.permanent,
         };
         match client.control().remove_volume(request).await {
             Ok(reply) => {
-                freed += reply.into_inner().size.unwrap_or_default();
+                freed += reply.get_ref().size.unwrap_or_default();
                 output::line(format!("{} ({})", volume.name, volume.hostname))?;
+                super::bin::explain(&volume.name, reply.get_ref());
             }
             Err(status) => errors.add(Err(status.into())),
         }

@@ -8,11 +8,13 @@ use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::{Context, Result, bail};
 use api::message;
-use api::model::{Command, Message, aside_origin, short_snapshot};
+use api::model::{
+    Command, Message, bin_origin, kept_origin, short_snapshot, split_slot, unnamed_slot,
+};
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
 
-/// Restore a volume from a snapshot, or put a copy back that was set aside
+/// Restore a volume from a snapshot or the bin, or put a copy back that was set aside
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes the files beside the volume while its services run, stops them, switches, and starts them again. The replaced data is \
@@ -24,6 +26,7 @@ Examples:
   clusterctl volume restore --snapshot 4f1c9a2e --node node3 blog_mysql-data
   clusterctl volume restore --snapshot 4f1c9a2e --as yesterday blog_mysql-data
   clusterctl volume restore blog_mysql-data.aside-20260102-030405
+  clusterctl volume restore blog_mysql-data.in-bin-20260102-030405
   clusterctl volume restore --cancel blog_mysql-data")]
 pub struct Args {
     /// Repository [default: that of x-backup or of the last backup, or the only one]
@@ -99,8 +102,28 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
     };
     if !args.cancel && !args.detach {
-        let origin = aside_origin(&place.name).filter(|_| !status.volumes.contains(&place.name));
+        let origin = kept_origin(&place.name).filter(|_| !status.volumes.contains(&place.name));
         status = follow(client, origin.unwrap_or(&place.name), status, args.timeout).await?;
+    }
+    // The restore has made a named volume of these files, which the slot's next task takes.
+    if let Some(slot) = status
+        .volumes
+        .iter()
+        .find_map(|name| unnamed_slot(name))
+        .filter(|_| !args.cancel)
+    {
+        let service = split_slot(slot).0;
+        let is_restarted = !args.detach
+            && crate::commands::service::restart_if_running(client, service, args.timeout).await?;
+        status.notes.push(match is_restarted {
+            true => format!(
+                "Service {service} was restarted for these files. Its former ones are kept."
+            ),
+            false => format!(
+                "Task {slot} gets these files when it next starts on node {}.",
+                status.node
+            ),
+        });
     }
     let state = status.state.clone().unwrap_or_default();
     match args.format.format {
@@ -136,6 +159,7 @@ pub fn outcome(status: &RestoreStatus) -> String {
         "{verb} {volumes} on node {} from {} {} ({}).",
         status.node,
         match short_snapshot(&state.snapshot) {
+            "" if bin_origin(&state.source).is_some() => "the data that was removed at".to_owned(),
             "" => "the data that was set aside at".to_owned(),
             id => format!("snapshot {id} of"),
         },

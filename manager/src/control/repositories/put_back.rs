@@ -1,11 +1,11 @@
-//! Plans the restore that puts a copy back which was set aside. Pure.
+//! Plans the restore that puts a copy back which was set aside, or is in the bin. Pure.
 
 use super::restore_plan::{self, Planner};
-use crate::control::volumes;
+use crate::control::volumes::{self, bin};
 use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
 use api::message;
-use api::model::{Message, NodeId, aside_origin, aside_time, unnamed_slot};
+use api::model::{LEVEL_0_5, Message, NodeId, aside_time, bin_origin, kept_origin, unnamed_slot};
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
 use scheduler::volumes::{Observed, observe};
@@ -16,7 +16,7 @@ const SAME_SWITCH_MS: u64 = 10_000;
 
 /// Returns the volume that a request fills, if it names a copy that was set aside and no snapshot.
 pub(super) fn origin(request: &RestoreVolumeRequest) -> Option<&str> {
-    let origin = aside_origin(&request.name)
+    let origin = kept_origin(&request.name)
         .filter(|_| request.repository.is_empty() && request.snapshot.is_empty())?;
     Some(if request.new_name.is_empty() {
         origin
@@ -46,13 +46,17 @@ pub(super) fn begin(
     ids: &mut dyn FnMut() -> u128,
 ) -> Result<(Vec<Op>, Vec<Message>), Refusal> {
     let (observed, aside) = (observe(state), &request.name);
-    let node = source(&observed, (aside, origin), &request.node)?;
+    let is_in_bin = bin_origin(aside).is_some();
+    let node = match is_in_bin {
+        true => bin::holder(state, aside, &request.node)?,
+        false => source(&observed, (aside, origin), &request.node)?,
+    };
     check_release(state, node)?;
     let of_origin = RestoreVolumeRequest {
         name: origin.to_owned(),
         node: node.to_string(),
         // Files without a name have no volume of their own to replace, so they may replace any.
-        new_name: match aside_origin(aside).and_then(unnamed_slot).is_some()
+        new_name: match kept_origin(aside).and_then(unnamed_slot).is_some()
             && observed.volumes.contains_key(origin)
         {
             true => String::new(),
@@ -62,7 +66,8 @@ pub(super) fn begin(
     };
     let planner = Planner::new(state, &observed, &of_origin)?;
     planner.check_new_name()?;
-    if unnamed_slot(origin).is_some() {
+    let known = &state.nodes()[&node].description;
+    if unnamed_slot(origin).is_some() && known.feature_level() < LEVEL_0_5 {
         return Err(Refusal::first(format!(
             "{aside} has the files of an anonymous volume; make them a named one with --as VOLUME, or roll the stack back"
         )));
@@ -75,14 +80,20 @@ pub(super) fn begin(
     let elsewhere = from.filter(|from| *from != node);
     let needed = elsewhere.map(|from| group(state, &observed, origin, from).volumes);
     let needed = needed.unwrap_or_default();
-    let mut others = Vec::from_iter(observed.volumes.values().filter_map(|other| {
-        let (name, distance) = (
-            aside_origin(&other.name)?,
-            aside_time(&other.name)?.0.abs_diff(at.0),
-        );
-        let belongs = needed.contains(name) || planner.are_tied(origin, name);
-        (belongs && !is_alone && distance <= SAME_SWITCH_MS && other.copy_on(node).is_some())
-            .then(|| (distance, name.to_owned(), other.name.clone()))
+    let kept = if is_in_bin {
+        &known.bin
+    } else {
+        &known.volumes
+    };
+    let mut others = Vec::from_iter(kept.iter().filter(|_| !is_alone).filter_map(|other| {
+        let (name, distance) = (kept_origin(other)?, aside_time(other)?.0.abs_diff(at.0));
+        // Volumes that were removed at the same time may have nothing in common.
+        let is_mounted = !observed.demand.services(name).is_empty();
+        let is_tied = planner.are_tied(origin, name)
+            && (is_mounted || !(is_in_bin || unnamed_slot(origin).is_some()));
+        let is_near = distance <= SAME_SWITCH_MS;
+        let belongs = (is_near && is_tied) || (needed.contains(name) && (is_near || is_in_bin));
+        belongs.then(|| (distance, name.to_owned(), other.clone()))
     }));
     others.sort();
     let mut sources = BTreeMap::from([(origin.to_owned(), aside.clone())]);
@@ -93,7 +104,7 @@ pub(super) fn begin(
         at: at.0,
         ..VolumeSnapshot::default()
     };
-    let moved = (!request.new_name.is_empty()).then(|| message!(
+    let moved = (!request.new_name.is_empty() && !is_in_bin).then(|| message!(
         "the files move to volume {origin}, so {aside} is gone, and no rollback brings them back"
     ));
     restore_plan::start(

@@ -1,22 +1,53 @@
 //! Starts, shows and cancels restores of volumes.
 
 use super::{find, put_back, repository_for, restore_plan, snapshots};
+use crate::control::volumes::bin;
 use crate::control::{Change, Control, lookup, volumes};
 use crate::findings::backups::restore_wait;
 use crate::jobs::restores::{RestoreProgress, undo_switch};
 use crate::refusal::Refusal;
-use api::model::{RestoreStep, VolumeRestore, data_title};
+use api::model::{Message, RestoreStep, VolumeRestore, bin_origin, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
 use api::state::State;
 use api::wire::Marked;
 use scheduler::volumes::{observe, put, restores};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tonic::Status;
+
+/// Longest time to wait until a node reports a volume that has just reached its bin.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Lets the name of a removed volume stand for its files in the bin, unless it has snapshots. Returns a remark in that case.
+async fn consider_bin(
+    control: &Control,
+    request: &mut RestoreVolumeRequest,
+) -> Result<Option<Message>, Status> {
+    if bin_origin(&request.name).is_some() {
+        let is_reported = |state: &State| bin::all(state).any(|(_, name)| name == request.name);
+        control.wait_until(REPORT_TIMEOUT, is_reported).await;
+    }
+    let state = control.read(State::clone).await?;
+    let is_open = request.repository.is_empty() && request.snapshot.is_empty();
+    let Some((_, name)) = bin::newest(&state, &request.name).filter(|_| is_open) else {
+        return Ok(None);
+    };
+    if let Ok(repository) = repository_for(&state, "", &request.name, "--from")
+        && !snapshots::read(control, &repository, &request.name)
+            .await?
+            .is_empty()
+    {
+        return Ok(bin::remark(&state, &request.name).map(Message::into_warning));
+    }
+    request.name = name.into();
+    Ok(None)
+}
 
 pub async fn start(
     control: &Control,
-    request: RestoreVolumeRequest,
+    mut request: RestoreVolumeRequest,
 ) -> Result<RestoreStatus, Status> {
+    let remark = consider_bin(control, &mut request).await?;
     let origin = put_back::origin(&request);
     let target = origin.unwrap_or_else(|| restore_plan::target(&request));
     // The same command follows a restore that is in progress.
@@ -52,6 +83,7 @@ pub async fn start(
         };
         notes = control.change(begin).await?;
     }
+    notes.extend(remark);
     let started = control
         .read(|state| status(control, state, target))
         .await??;

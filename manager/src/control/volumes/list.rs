@@ -3,7 +3,9 @@
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
 use api::convert;
-use api::model::{Command, CopyState, MountSource, NodeId, NodeState, aside_origin, is_folder};
+use api::model::{
+    Command, CopyState, MountSource, NodeId, NodeState, aside_origin, bin_origin, is_folder,
+};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentRemoveVolumeRequest, AgentVolumesRequest, ListVolumesReply, ListVolumesRequest,
@@ -39,7 +41,7 @@ struct Place {
     known: Vec<String>,
 }
 
-fn places(state: &State) -> Vec<Place> {
+fn places(state: &State, in_bin: bool) -> Vec<Place> {
     let nodes = state.nodes().values();
     nodes
         .map(|node| Place {
@@ -47,7 +49,12 @@ fn places(state: &State) -> Vec<Place> {
             hostname: lookup::name(node),
             addr: format!("{}:{}", node.addr, node.port),
             is_down: node.status.state == NodeState::Down,
-            known: node.description.volumes.clone(),
+            known: if in_bin {
+                &node.description.bin
+            } else {
+                &node.description.volumes
+            }
+            .clone(),
         })
         .collect()
 }
@@ -57,7 +64,12 @@ fn client(control: &Control, place: &Place) -> AgentClient<Channel> {
 }
 
 /// Returns the volumes with these names on a node, or all if there are no names, or the reason why the node doesn't answer.
-async fn ask(control: &Control, place: &Place, names: &[String]) -> Result<Vec<Volume>, String> {
+async fn ask(
+    control: &Control,
+    place: &Place,
+    names: &[String],
+    in_bin: bool,
+) -> Result<Vec<Volume>, String> {
     if place.is_down {
         return Err("the node is down".into());
     }
@@ -68,6 +80,7 @@ async fn ask(control: &Control, place: &Place, names: &[String]) -> Result<Vec<V
         client.list_volumes(AgentVolumesRequest {
             names,
             without_sizes: false,
+            in_bin,
         }),
     )
     .await
@@ -85,15 +98,25 @@ pub async fn list(
     control: &Control,
     request: ListVolumesRequest,
 ) -> Result<ListVolumesReply, Status> {
-    let places = control.read_visible(places).await?;
+    let places = control
+        .read_visible(|state| places(state, request.in_bin))
+        .await?;
     let asked = places
         .iter()
-        .map(|place| ask(control, place, &request.names));
+        .map(|place| ask(control, place, &request.names, request.in_bin));
     let answers = join_all(asked).await;
     // Read after the answers, so that each listed volume has its users.
     let state = control.local.handle.read(State::clone);
     let mut reply = merge(&request.names, places.into_iter().zip(answers), &state);
     crate::jobs::standbys::rows::add_to_rows(&control.standbys, &state, &mut reply.volumes);
+    if request.in_bin {
+        // Nodes of earlier versions list their other volumes.
+        reply.volumes.retain(|row| {
+            row.volume
+                .iter()
+                .any(|volume| bin_origin(&volume.name).is_some())
+        });
+    }
     if let Some(worker) = control.strict_worker(&state) {
         let own = convert::id_bytes(worker.0);
         reply.volumes.retain(|row| row.node_id == own);
@@ -272,10 +295,15 @@ pub async fn remove(
     control: &Control,
     request: RemoveVolumeRequest,
 ) -> Result<RemoveVolumeReply, Status> {
-    let name = request.name;
+    let (name, is_permanent) = (request.name, request.is_permanent);
+    let in_bin = bin_origin(&name).is_some();
+    if in_bin && !is_permanent {
+        let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
+        return Err(Refusal::first(message!("volume {name} is in the bin already"; "to delete it for good: {command}" => volume_rm_permanent(node, &name))).into());
+    }
     let (mut places, chosen, sharing) = control
         .read(|state| {
-            let mut places = places(state);
+            let mut places = places(state, in_bin);
             let nodes = state.nodes().values();
             let sharing: Vec<NodeId> = nodes
                 .filter(|node| node.description.plugin_volumes.contains_key(&name))
@@ -292,7 +320,9 @@ pub async fn remove(
         })
         .await??;
     let names = [name.clone()];
-    let asked = places.iter().map(|place| ask(control, place, &names));
+    let asked = places
+        .iter()
+        .map(|place| ask(control, place, &names, false));
     let answers = join_all(asked).await;
     let state = control.local.handle.read(State::clone);
     let mut listed = merge(&names, places.iter().cloned().zip(answers), &state);
@@ -310,11 +340,13 @@ pub async fn remove(
         return Err(Status::internal("the volume's node has disappeared"));
     };
     let mut client = client(control, place);
-    let removed = client.remove_volume(AgentRemoveVolumeRequest { name });
+    let removed = client.remove_volume(AgentRemoveVolumeRequest { name, is_permanent });
     let removed = timeout(REMOVE_BOUND, removed).await;
     if matches!(removed, Ok(Ok(_))) {
         control
-            .wait_for_report(place.node, |known| !known.volumes.contains(&names[0]))
+            .wait_for_report(place.node, |known| {
+                !known.volumes.contains(&names[0]) && !known.bin.contains(&names[0])
+            })
             .await;
     }
     match removed {

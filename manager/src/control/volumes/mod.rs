@@ -3,8 +3,9 @@
 //!
 //! - Calls: `list` (also removes), `content` (create, export, import, forget), `moves` and `files`.
 //! - `standby` has the calls of standby copies.
-//! - `notes` has the remarks of deploys.
+//! - `notes` has the remarks of deploys, and `bin` finds removed volumes.
 
+pub(super) mod bin;
 pub(super) mod content;
 pub(super) mod files;
 mod list;

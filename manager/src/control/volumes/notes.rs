@@ -22,6 +22,9 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
     {
         let name = &service.spec.name;
         notes.extend(super::plugins::notes(after, service));
+        if !before.services().contains_key(&service.id) {
+            notes.extend(super::bin::of_new_service(before, service));
+        }
         for data in SlotRef::new(service, 1)
             .data()
             .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))

@@ -66,7 +66,13 @@ pub(super) fn storable<'a>(
     }
     if state.level() < LEVEL_0_5 {
         let stored = stored.to_mut();
-        stored.strains.retain(|it| it.kind != StrainKind::Lookups);
+        stored
+            .strains
+            .retain(|it| !matches!(it.kind, StrainKind::Lookups | StrainKind::BinEmptied));
+        stored.bin.clear();
+        stored
+            .largest_on_disk
+            .take_if(|user| user.kind == api::model::DiskUse::Bin);
         stored.defects.clear();
     }
     stored

@@ -121,6 +121,7 @@ impl Transfer {
             .list_volumes(AgentVolumesRequest {
                 names,
                 without_sizes: true,
+                in_bin: false,
             })
             .await;
         let listed = listed.map_err(failed_on(from))?.into_inner().volumes;

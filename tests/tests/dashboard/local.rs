@@ -194,6 +194,20 @@ fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Resu
     manager.prints_soon("c volume snapshots", "s_data")
 }
 
+/// Checks at a phone's width that the page doesn't scroll sideways, and that each cell's label ends before its value.
+fn fits_a_phone(browser: &mut Browser) -> Result<()> {
+    let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": false});
+    browser.call("Emulation.setDeviceMetricsOverride", phone)?;
+    browser.until(
+        "document.documentElement.scrollWidth <= 360 && ![...document.querySelectorAll('td:not(.actions)')].some((cell) =>
+           parseFloat(getComputedStyle(cell, '::before').width) > parseFloat(getComputedStyle(cell).paddingLeft)
+           && getComputedStyle(cell, '::before').display != 'none')",
+    )?;
+    browser
+        .call("Emulation.clearDeviceMetricsOverride", json!({}))
+        .map(drop)
+}
+
 fn charts_show_requests_and_the_node_its_disk(
     manager: Shell<'_>,
     browser: &mut Browser,
@@ -201,6 +215,7 @@ fn charts_show_requests_and_the_node_its_disk(
     manager.ok("c service create --name site --stop-signal KILL --route 'http://site.test -> 80' busybox:1 httpd -f -h /etc")?;
     browser.open("./")?;
     browser.shows("#sites", "http://site.test")?;
+    fits_a_phone(browser)?;
     browser.open("route?name=http://site.test")?;
     browser
         .until("$('#requests rect') && /\\d\\d/.test(text('#requests .axis')) && $('#usage')")?;

@@ -101,5 +101,6 @@ async fn page(site: &Site, credential: &Credential, address: Option<Address>) ->
         Ok(content) => (StatusCode::OK, content),
         Err(status) => (code_of(&status), pages::failure(&address, &status)),
     };
-    response::html(code, layout::page(&session, &address, &content))
+    let cluster = session.cluster_name().await;
+    response::html(code, layout::page(&session, cluster, &address, &content))
 }

@@ -3,7 +3,7 @@
 use crate::server::Dashboard;
 use api::model::AccountRole;
 use api::proto::control_client::ControlClient;
-use api::proto::{Confidential, ListStacksRequest, LoginSession};
+use api::proto::{Confidential, InspectClusterRequest, ListStacksRequest, LoginSession};
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Dashboard {
             .max_decoding_message_size(MESSAGE_MAX)
     }
 
-    /// Returns a client with the daemon's own rights. Only for logins.
+    /// Returns a client with the daemon's own rights. Only for logins and the cluster's name.
     pub(crate) fn own_client(&self, is_stale: bool) -> Client {
         self.client(None, is_stale)
     }
@@ -132,6 +132,20 @@ impl Session {
     /// Returns true if the user's role includes a method of the control API.
     pub fn may(&self, method: &str) -> bool {
         self.principal.may_call(method)
+    }
+
+    /// Returns the cluster's name, or the start of its id if it has none.
+    pub async fn cluster_name(&self) -> Option<String> {
+        // `GetStatus` gives both to every user, but waits for managers that are silent.
+        let mut client = self.dashboard.own_client(true);
+        let reply = within(
+            LEADER_BOUND,
+            client.inspect_cluster(InspectClusterRequest {}),
+        );
+        let cluster = reply.await.ok()?.into_inner();
+        let id = api::convert::cluster_id(&cluster.id).ok()?.to_string();
+        let name = Some(cluster.spec?.name).filter(|name| !name.is_empty());
+        name.or_else(|| Some(format!("{id:.12}")))
     }
 
     /// Returns a client for reads.

@@ -30,7 +30,7 @@ fn a_login_has_the_rights_of_its_user_until_the_user_is_removed() {
         let (manager, neighbour) = (Shell(lab.node(1)), Shell(lab.neighbour()?));
         manager.write(STACK)?;
         manager.ok(&format!(
-            "c deploy -d s; c deploy -d other; c cluster update --dashboard https://dash.test
+            "c deploy -d s; c deploy -d other; c cluster update --name prod-eu --dashboard https://dash.test
              echo '{PASSWORD}' | c user add vera --role viewer --stack s --password-stdin
              echo '{PASSWORD}' | c user add otto --role operator --password-stdin"
         ))?;
@@ -50,7 +50,9 @@ fn a_login_has_the_rights_of_its_user_until_the_user_is_removed() {
         post_gets(&mut browser, "action", "do=restart&name=s_web", 401)?;
         log_in(&mut browser, "vera", "wrong")?;
         browser.until("$('.notice.bad')")?;
+        browser.until("!text('html').includes('prod-eu')")?;
         log_in(&mut browser, "vera", PASSWORD)?;
+        browser.until("text('.brand') == 'prod-eu' && document.title == 's_web · prod-eu'")?;
         browser.shows("#settings", "KEY=(hidden)")?;
         browser
             .until("!$('[data-action]') && !document.body.innerHTML.includes('private-value')")?;

@@ -7,6 +7,8 @@ use crate::session::Session;
 use api::model::AccountRole;
 use maud::{DOCTYPE, Markup, html};
 
+/// Shown in place of the cluster's name before the login.
+const PRODUCT: &str = "clusterd";
 /// Entries of the menu, each with the path of its icon in a square of 24 units.
 const MENU: [(Page, &str); 7] = [
     (
@@ -30,7 +32,7 @@ const MENU: [(Page, &str); 7] = [
     (Page::Deploy, "M12 15V4M7 9l5-5 5 5M4 15v5h16v-5"),
 ];
 
-fn document(title: &str, body: &Markup) -> Markup {
+fn document(title: &str, site: &str, body: &Markup) -> Markup {
     let file = |name: &str| format!("{name}?v={}", *FILES_VERSION);
     html! {
         (DOCTYPE)
@@ -38,7 +40,7 @@ fn document(title: &str, body: &Markup) -> Markup {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · clusterd" }
+                title { (title) " · " (site) }
                 link rel="icon" href=(file("icon.svg"));
                 link rel="stylesheet" href=(file("dashboard.css"));
                 script type="module" src=(file("dashboard.js")) {}
@@ -48,15 +50,16 @@ fn document(title: &str, body: &Markup) -> Markup {
     }
 }
 
-fn brand() -> Markup {
-    html! { a.brand href="./" { img src={ "icon.svg?v=" (*FILES_VERSION) } alt="" width="26" height="26"; "clusterd" } }
+fn brand(site: &str) -> Markup {
+    html! { a.brand href="./" { img src={ "icon.svg?v=" (*FILES_VERSION) } alt="" width="26" height="26"; (site) } }
 }
 
 /// Returns a page without the menu.
 pub fn bare(title: &str, content: &Markup) -> Markup {
     document(
         title,
-        &html! { body.bare { main.card { (brand()) h1 { (title) } (content) } } },
+        PRODUCT,
+        &html! { body.bare { main.card { (brand(PRODUCT)) h1 { (title) } (content) } } },
     )
 }
 
@@ -69,7 +72,13 @@ pub fn message(text: &str) -> Markup {
 }
 
 /// Returns a page with the menu. The script keeps `content` current.
-pub fn page(session: &Session, address: &Address, content: &Markup) -> Markup {
+pub fn page(
+    session: &Session,
+    cluster: Option<String>,
+    address: &Address,
+    content: &Markup,
+) -> Markup {
+    let site = cluster.as_deref().unwrap_or(PRODUCT);
     let menu = MENU
         .iter()
         .filter(|(page, _)| *page != Page::Deploy || session.may("DeployStack"));
@@ -82,7 +91,7 @@ pub fn page(session: &Session, address: &Address, content: &Markup) -> Markup {
         body data-view=(address.page.path()) data-now=(rpc::now().0) {
             a.skip href="#main" { "Skip to the content" }
             aside {
-                (brand())
+                (brand(site))
                 nav aria-label="Pages" {
                     @for (page, icon) in menu {
                         a href=(page.url_of("")) aria-current=[(*page == address.page.section()).then_some("page")] {
@@ -110,5 +119,5 @@ pub fn page(session: &Session, address: &Address, content: &Markup) -> Markup {
             div id="toasts" role="status" {}
         }
     };
-    document(address.title(), &body)
+    document(address.title(), site, &body)
 }

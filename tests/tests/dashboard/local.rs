@@ -225,6 +225,7 @@ fn charts_show_requests_and_the_node_its_disk(
     browser.shows("#tip", "/s")?;
     browser.open("node?name=node1")?;
     browser.shows("#disk-usage", "images")?;
+    browser.shows("#usage .limit", "installed")?;
     browser.until("$('#usage .release')")?;
     manager.ok("c service rm site").map(drop)
 }

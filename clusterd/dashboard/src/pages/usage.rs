@@ -2,8 +2,9 @@
 
 use super::{Address, Page, disk};
 use crate::session::Session;
-use crate::view::chart::{self, Window};
+use crate::view::chart::{self, Limit, Window};
 use crate::view::parts::{self, Tone};
+use crate::view::text;
 use api::proto::{HistoryRequest, RouteStatsRequest};
 use maud::{Markup, html};
 use tonic::{Code, Status};
@@ -92,6 +93,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
             }
         }
     };
+    let limit = memory_limit(session, &request).await;
     let series = history.as_ref().and_then(|it| it.series.first());
     let disks = match address.page {
         Page::Node => disk::cards(session, &request.node, series.map_or(&[], |it| &it.disks)).await,
@@ -105,8 +107,28 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         @if let Some(history) = &history {
             @let points = series.map(|it| &it.points).filter(|it| !it.is_empty());
             @let title = if address.page == Page::Route { format!("Usage of {}", request.service) } else { "Usage".into() };
-            (card("usage", &title, &history.missing, points.map(|it| chart::usage(it, window(history.step_s, &history.releases)))))
+            (card("usage", &title, &history.missing, points.map(|it| chart::usage(it, window(history.step_s, &history.releases), limit.as_ref()))))
         }
         (disks)
     })
+}
+
+/// Returns the memory of a node, or the sum of the limits of a service's tasks.
+async fn memory_limit(session: &Session, request: &HistoryRequest) -> Option<Limit> {
+    if !request.node.is_empty() {
+        let nodes = session.nodes(vec![request.node.clone()]).await.ok()?;
+        let bytes = nodes.all.first()?.node.description.memory_bytes;
+        return Some((bytes, "installed".into()));
+    }
+    let view = session.service(&request.service).await.ok()?;
+    // After a failed update, the tasks keep the previous limit.
+    let has_failed = view.service.proven.is_some() && view.service.is_halted();
+    let previous = view.service.previous.as_deref().filter(|_| has_failed);
+    let template = &previous.unwrap_or(&view.service.spec).template;
+    let bytes = template.container.resources.memory_bytes_max?;
+    let label = match view.wanted {
+        ..=1 => format!("limit {}", text::memory(bytes)),
+        tasks => format!("limit {tasks} × {}", text::memory(bytes)),
+    };
+    Some((bytes.saturating_mul(view.wanted.max(1).into()), label))
 }

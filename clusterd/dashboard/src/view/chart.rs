@@ -34,16 +34,20 @@ type Line<P> = (&'static str, fn(&P) -> Option<u64>);
 /// The points of several charts, and the function that returns the time of one.
 struct Series<'a, P>(&'a [P], fn(&P) -> i64, Window<'a>);
 
+/// Value that a line can't exceed, and its label.
+pub type Limit = (u64, String);
+
 /// Returns the charts of processor, memory and network.
-pub fn usage(points: &[HistoryPoint], window: Window<'_>) -> Markup {
+pub fn usage(points: &[HistoryPoint], window: Window<'_>, memory_limit: Option<&Limit>) -> Markup {
     let series = Series(points, |point| point.at, window);
     let cpu = series.chart("CPU", &[("", |it| Some(it.milli_cpus))], |milli| {
         format!("{} %", milli as f64 / 10.0)
     });
-    let memory = series.chart(
+    let memory = series.chart_with_limit(
         "Memory",
         &[("", |it| (!it.lacks_memory).then_some(it.memory_bytes))],
         text::memory,
+        memory_limit,
     );
     let lines: [Line<HistoryPoint>; 2] = [
         ("in ", |it| {
@@ -80,12 +84,26 @@ pub fn requests(points: &[Requests], window: Window<'_>) -> Markup {
 
 impl<P> Series<'_, P> {
     fn chart(&self, title: &str, lines: &[Line<P>], unit: fn(u64) -> String) -> Markup {
+        self.chart_with_limit(title, lines, unit, None)
+    }
+
+    fn chart_with_limit(
+        &self,
+        title: &str,
+        lines: &[Line<P>],
+        unit: fn(u64) -> String,
+        limit: Option<&Limit>,
+    ) -> Markup {
         let Self(points, at, window) = *self;
         let peak = lines
             .iter()
             .flat_map(|(_, value)| points.iter().filter_map(value))
             .max();
-        let top = round_up(peak.unwrap_or(0));
+        let limit = limit.filter(|(value, _)| *value > 0);
+        // Earlier points may be above the present limit.
+        let top = limit.map_or(round_up(peak.unwrap_or(0)), |(value, _)| {
+            peak.unwrap_or(0).max(*value)
+        });
         let label = |(name, value): &Line<P>, point: &P| {
             format!("{name}{}", value(point).map_or("–".into(), unit))
         };
@@ -111,6 +129,7 @@ impl<P> Series<'_, P> {
                 }
                 div.plot {
                     small { (peak.map_or("–".into(), |_| unit(top))) }
+                    @if let Some((_, label)) = limit { small.limit { (label) } }
                     svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ", at most " (peak.map_or("–".into(), unit)) } {
                         path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
                         @for (index, (_, value)) in lines.iter().enumerate() {
@@ -118,6 +137,7 @@ impl<P> Series<'_, P> {
                             @let (line, area) = paths(&values, window, top);
                             g class={ "line" (index) } { path.area d=(area) {} path.curve d=(line) {} }
                         }
+                        @if let Some((value, _)) = limit { path.limit d={ "M0 " (HEIGHT - value.saturating_mul(HEIGHT) / top) "H" (WIDTH) } {} }
                         @for point in points {
                             @let values = Vec::from_iter(lines.iter().map(|line| label(line, point))).join(", ");
                             rect x=(window.x(at(point)) - slot / 2) width=(slot) height=(HEIGHT) data-at=(at(point)) data-text=(values) {}
@@ -187,11 +207,34 @@ mod tests {
             milli_cpus,
             ..HistoryPoint::default()
         };
-        let html = usage(&[point(i64::MIN, 0), point(i64::MAX, u64::MAX)], WINDOW).into_string();
+        let html = usage(
+            &[point(i64::MIN, 0), point(i64::MAX, u64::MAX)],
+            WINDOW,
+            None,
+        )
+        .into_string();
         assert!(
             html.contains("M 0 100.0h0M 1000 0.0h0") && !html.contains("NaN"),
             "{html}"
         );
+    }
+
+    #[test]
+    fn the_scale_of_memory_includes_the_limit_and_the_peak() {
+        let shown = |memory_bytes, limit| {
+            let point = HistoryPoint {
+                memory_bytes,
+                ..HistoryPoint::default()
+            };
+            usage(&[point], WINDOW, Some(&(limit, String::new()))).into_string()
+        };
+        let below = shown(16, 64);
+        assert!(
+            below.contains(r#"limit" d="M0 0H"#) && below.contains("M 0 75.0"),
+            "{below}"
+        );
+        assert!(shown(128, 64).contains(r#"limit" d="M0 50H"#));
+        assert!(!shown(0, 0).contains("limit"));
     }
 
     #[test]
@@ -206,7 +249,7 @@ mod tests {
             stack: "shop".into(),
             number: 2,
         }];
-        let page = usage(&[point], Window { releases, ..WINDOW }).into_string();
+        let page = usage(&[point], Window { releases, ..WINDOW }, None).into_string();
         assert!(!page.contains("0 B"), "{page}");
         assert_eq!(page.matches("not measured").count(), 2);
         assert_eq!(page.matches("release 2 of shop").count(), 3);

@@ -216,7 +216,14 @@ fn charts_show_requests_and_the_node_its_disk(
     browser.open("./")?;
     browser.shows("#sites", "http://site.test")?;
     fits_a_phone(browser)?;
+    // httpd doesn't implement this method.
+    let curl = "curl -s --noproxy '*' -H 'Host: site.test' http://127.0.0.1";
+    manager.prints_soon(&format!("{curl}/broken -X PATCH"), "501")?;
+    manager.prints(&format!("{curl}/absent"), "404")?;
     browser.open("route?name=http://site.test")?;
+    browser.shows("#failed", "PATCH /broken")?;
+    browser.until("$('#slow') && !text('#failed').includes('/absent')")?;
+    fits_a_phone(browser)?;
     browser
         .until("$('#requests rect') && /\\d\\d/.test(text('#requests .axis')) && $('#usage')")?;
     browser.eval(

@@ -10,6 +10,7 @@ mod events;
 mod jobs;
 mod node;
 mod overview;
+mod requests;
 mod routes;
 mod service;
 mod source;

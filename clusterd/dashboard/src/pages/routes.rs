@@ -4,7 +4,7 @@ use super::{Address, Page};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, text};
-use api::model::SubjectKind;
+use api::model::{Command, Cure, SubjectKind};
 use api::proto::{CertificateRow, ListRoutesRequest, RouteRow, RouteStatsRequest};
 use api::requests::{format_latency, rounded};
 use maud::{Markup, html};
@@ -25,6 +25,18 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         .iter()
         .map(|it| &it.service.spec)
         .find(|it| it.routes.iter().any(|it| it.url() == url));
+    let mut found = found.unwrap_or_default();
+    if let Some(spec) = holder.filter(|_| session.may("RouteLogs")) {
+        let listed = [
+            Command::route_logs(&spec.name),
+            Command::route_slow_logs(url),
+        ];
+        for cure in found.iter_mut().flat_map(|finding| &mut finding.cures) {
+            if listed.iter().any(|command| command.line() == cure.command) {
+                *cure = Cure::by_hand("the requests are listed below the charts");
+            }
+        }
+    }
     let links = html! {
         @if let Some(spec) = holder {
             span { "Open " (services::route_link(url)) }
@@ -33,7 +45,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     };
     Ok(html! {
         (parts::heading(Some(("Routes", Page::Routes.url_of(""))), url, &html! {}, &links))
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(&found))
         (parts::detail())
     })
 }

@@ -1,6 +1,6 @@
 //! The charts of a route, a service or a node.
 
-use super::{Address, Page, disk};
+use super::{Address, Page, disk, requests};
 use crate::session::Session;
 use crate::view::chart::{self, Limit, Window};
 use crate::view::parts::{self, Tone};
@@ -95,8 +95,12 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
     };
     let limit = memory_limit(session, &request).await;
     let series = history.as_ref().and_then(|it| it.series.first());
-    let disks = match address.page {
+    let lists = match address.page {
         Page::Node => disk::cards(session, &request.node, series.map_or(&[], |it| &it.disks)).await,
+        Page::Route if session.may("RouteLogs") => {
+            let since = rpc::now().0 - i64::from(span_s) * 1000;
+            requests::cards(session, address.name(), since).await
+        }
         _ => html! {},
     };
     Ok(html! {
@@ -109,7 +113,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
             @let title = if address.page == Page::Route { format!("Usage of {}", request.service) } else { "Usage".into() };
             (card("usage", &title, &history.missing, points.map(|it| chart::usage(it, window(history.step_s, &history.releases), limit.as_ref()))))
         }
-        (disks)
+        (lists)
     })
 }
 

@@ -53,6 +53,8 @@ fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
         SubjectKind::Node => Some(Page::Node.url_of(&object.id)),
         SubjectKind::Service => Some(Page::Service.url_of(&object.name)),
         SubjectKind::Volume => Some(Page::Volumes.url_of("")),
+        // A finding about a certificate has only a host name.
+        SubjectKind::Route if object.name.contains("://") => Some(Page::Route.url_of(&object.name)),
         SubjectKind::Route => Some(Page::Routes.url_of("")),
         _ => None,
     };

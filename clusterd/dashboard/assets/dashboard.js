@@ -125,6 +125,7 @@ let timer;
 let currentAt = Date.now();
 let grep = "";
 let detailMarkup = "";
+let insertsMarkup = "";
 
 // Shows the reason why the page is not current; nothing for `null`.
 function showOutdated(reason) {
@@ -167,6 +168,12 @@ const handlers = {
     const hadDetail = byId("detail");
     update(byId("main"), markup);
     if (!hadDetail && detailMarkup) handlers.detail(detailMarkup);
+    handlers.inserts(insertsMarkup);
+  },
+  inserts(markup) {
+    insertsMarkup = markup;
+    const all = parse(markup);
+    for (const place of document.querySelectorAll(".insert")) morphChildren(place, all.getElementById(place.id) ?? parse(""));
   },
   detail(markup) {
     detailMarkup = markup;

@@ -1,11 +1,12 @@
 //! The stream of server-sent events that keeps one page current.
 //!
-//! Browsers open at most six HTTP/1 connections to a host, so one stream carries everything. Its four loops run in one
+//! Browsers open at most six HTTP/1 connections to a host, so one stream carries everything. Its five loops run in one
 //! task, and hold no state that must outlive it:
 //!
 //! ```text
 //! cluster's events ─ wake ─┬─→ main region    ─→ `main`, `ping`, `trouble`, `ended`
 //!                          └─→ detail region  ─→ `detail`
+//! timer ─────────────────────→ inserts        ─→ `inserts`
 //! service's log ──────────────────────────────→ `log-start`, `log`
 //! ```
 
@@ -73,6 +74,7 @@ pub(crate) fn open(site: &Site, credential: Credential, query: Fields) -> Result
             () = live.events.closed() => {}
             _ = live.follow_main() => {}
             _ = live.follow_detail() => {}
+            _ = live.follow_inserts() => {}
             () = live.follow_changes() => {}
             _ = live.follow_log() => {}
         }
@@ -164,6 +166,21 @@ impl Live {
             self.update("detail", &mut shown, content.into_string())
                 .await?;
             pause(&self.wake_detail, cost, interval).await;
+        }
+    }
+
+    async fn follow_inserts(&self) -> Option<()> {
+        let Some(interval) = self.address.page.inserts_interval() else {
+            return pending().await;
+        };
+        let mut shown = String::new();
+        loop {
+            let start = Instant::now();
+            let content = async { pages::inserts(&self.session().await?, &self.address).await };
+            // The page is of use without them, and the main region reports a missing leader.
+            let content = content.await.unwrap_or_default().into_string();
+            self.update("inserts", &mut shown, content).await?;
+            pause(&Notify::new(), start.elapsed(), interval).await;
         }
     }
 

@@ -245,8 +245,10 @@ fn tasks_move_on_the_screen(lab: &Lab, browser: &mut Browser) -> Result<()> {
          window.running = (name) => card(name).querySelectorAll('.chip.good[href$=s_web]').length;",
     )?;
     browser.until("running('node2') > 0 && running('node1') < 3")?;
+    browser.until("/CPU \\d+ %Memory \\d+ %Disk .+ free/.test(card('node2').textContent)")?;
     lab.node(2).cut(Cut::Silent)?;
     browser.until("running('node1') == 3 && running('node2') == 0 && card('node2').textContent.includes('down')")?;
+    browser.until("!card('node2').querySelector('.load')")?;
     browser.shows("#findings", "node2")
 }
 

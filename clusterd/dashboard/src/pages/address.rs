@@ -89,6 +89,14 @@ impl Page {
         }
     }
 
+    /// Returns the interval of the inserts' updates; `None` without any.
+    pub fn inserts_interval(self) -> Option<Duration> {
+        match self {
+            Self::Overview => Some(Duration::from_secs(10)),
+            _ => None,
+        }
+    }
+
     /// Returns true if an event about this kind of object may change the detail region.
     pub fn detail_shows(self, kind: &str) -> bool {
         match self {

@@ -2,6 +2,7 @@
 //!
 //! A page has a main region, which needs only the leader's state. Parts that need answers of the nodes, or the whole list
 //! of events, are in its detail region. That arrives by the live stream, so a silent node delays nothing else.
+//! Inserts arrive in the same way, and fill places inside the main region.
 
 mod address;
 pub mod data;
@@ -72,6 +73,14 @@ pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Marku
         }
     };
     within(DETAIL_BOUND, content).await
+}
+
+/// Returns the inserts of a page. Each fills the element of the class `insert` that has its id.
+pub(crate) async fn inserts(session: &Session, address: &Address) -> Result<Markup, Status> {
+    match address.page {
+        Page::Overview => within(DETAIL_BOUND, overview::loads(session)).await,
+        _ => Ok(html! {}),
+    }
 }
 
 /// Returns the main region of a page that can't be shown.

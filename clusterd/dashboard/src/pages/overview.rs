@@ -5,11 +5,14 @@ use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, tasks, text};
-use api::model::{Command, NodeId, NodeState, Role};
-use api::proto::{ListServicesRequest, ListTasksRequest};
+use api::model::{Command, NodeDescription, NodeId, NodeState, Role};
+use api::proto::{Disk, HistoryRequest, HistorySeries, ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use tonic::Status;
+
+/// Share of a resource from which its bar has the colour of a warning.
+const HIGH_PERCENT: u64 = 90;
 
 pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
     let current = ListTasksRequest {
@@ -119,7 +122,94 @@ fn node(view: &NodeView, own: &[&TaskView]) -> Markup {
                 (node.addr.to_string()) " · " (text::cpus(description.nano_cpus)) " · "
                 (text::memory(description.memory_bytes)) " · " (text::count(own.len(), "task"))
             }
+            @if node.status.state != NodeState::Down { div.insert.load id={ "load-" (id) } data-keep {} }
             (tasks::chips(own, node.status.state == NodeState::Down))
         }
+    }
+}
+
+/// Returns the inserts for the cards of the nodes that answer.
+pub(super) async fn loads(session: &Session) -> Result<Markup, Status> {
+    let request = HistoryRequest {
+        span_s: 30,
+        ..HistoryRequest::default()
+    };
+    let history = session.read().get_history(request).await?.into_inner();
+    let nodes = session.nodes(Vec::new()).await?;
+    Ok(html! {
+        @for NodeView { node, .. } in &nodes.all {
+            // A series has only a host name, so nodes that share theirs get none.
+            @let name = nodes.word(node.id);
+            @if let Some(series) = history.series.iter().find(|series| series.name == name) {
+                div id={ "load-" (node.id.to_string()) } { (load(&node.description, series)) }
+            }
+        }
+    })
+}
+
+fn load(node: &NodeDescription, series: &HistorySeries) -> Markup {
+    let percent = |used: u64, total| Some(used.saturating_mul(100).checked_div(total)?.min(100));
+    let last = series.points.last();
+    let cpu = last.and_then(|point| percent(point.milli_cpus, node.nano_cpus / 1_000_000));
+    let last = last.filter(|point| !point.lacks_memory);
+    let memory = last.and_then(|point| percent(point.memory_bytes, node.memory_bytes));
+    // Boot partitions are small, and no task fills them.
+    let disks = series
+        .disks
+        .iter()
+        .filter(|disk| !disk.path.starts_with("/boot"));
+    let share = |disk: &Disk| Some((percent(disk.free_bytes, disk.size_bytes)?, disk.free_bytes));
+    // The size includes reserved space, so a percentage would differ from that of `df`.
+    let disk = disks.filter_map(share).min();
+    let disk = disk.map(|(free, bytes)| (100 - free, format!("{} free", text::bytes(bytes))));
+    let [cpu, memory] = [cpu, memory].map(|used| used.map(|used| (used, format!("{used} %"))));
+    html! {
+        @for (name, measured) in [("CPU", cpu), ("Memory", memory), ("Disk", disk)] {
+            @let (used, label) = measured.unwrap_or((0, "–".into()));
+            div {
+                small { (name) } " " (label)
+                progress class=(if used < HIGH_PERCENT { "busy" } else { "warn" }) value=(used) max="100" aria-hidden="true" {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::proto::HistoryPoint;
+
+    #[test]
+    fn a_card_shows_the_last_measurement_and_the_fullest_disk() {
+        let node = NodeDescription {
+            nano_cpus: 4_000_000_000,
+            memory_bytes: 1_000,
+            ..NodeDescription::default()
+        };
+        let disk = |path: &str, free_bytes| Disk {
+            path: path.into(),
+            size_bytes: 100,
+            free_bytes,
+        };
+        let point = HistoryPoint {
+            milli_cpus: 1_000,
+            memory_bytes: 500,
+            ..HistoryPoint::default()
+        };
+        let series = HistorySeries {
+            points: vec![HistoryPoint::default(), point],
+            disks: vec![disk("/", 70), disk("/boot", 1), disk("/data", 7)],
+            ..HistorySeries::default()
+        };
+        let html = load(&node, &series).into_string();
+        for part in [
+            "CPU</small> 25 %",
+            "Memory</small> 50 %",
+            r#"7 B free<progress class="warn" value="93""#,
+        ] {
+            assert!(html.contains(part), "{part}: {html}");
+        }
+        let new = load(&node, &HistorySeries::default()).into_string();
+        assert_eq!(new.matches('–').count(), 3);
     }
 }

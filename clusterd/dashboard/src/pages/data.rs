@@ -1,8 +1,8 @@
 //! Lists of the control API, converted to the model.
 
 use crate::session::{Session, unreadable};
-use crate::view::parts::Tone;
-use api::model::{Availability, Finding, Health, Node, NodeId, NodeState, Service, Task};
+use crate::view::{findings, parts::Tone};
+use api::model::{Availability, Finding, Health, Node, NodeId, NodeState, Service, Severity, Task};
 use api::proto::{
     ListFindingsRequest, ListNodesRequest, ListReleasesReply, ListReleasesRequest,
     ListServicesRequest, ListTasksRequest,
@@ -51,12 +51,27 @@ impl NodeView {
         }
     }
 
+    /// Returns the node's state, with the tone of its gravest finding if that is worse.
+    pub fn health(&self, findings: &[Finding]) -> (Tone, &'static str) {
+        let id = self.node.id.to_string();
+        let own = findings.iter().filter(|finding| finding.object.id == id);
+        with_severity(self.state(), own.map(|finding| finding.severity).min())
+    }
+
     pub fn role(&self) -> &'static str {
         if self.is_leader {
             "leader"
         } else {
             self.node.cert.role.as_str()
         }
+    }
+}
+
+fn with_severity(state: (Tone, &'static str), worst: Option<Severity>) -> (Tone, &'static str) {
+    match (state, worst) {
+        (_, None | Some(Severity::Note)) => state,
+        ((Tone::Good, _), Some(worst)) => (findings::tone(worst), worst.as_str()),
+        ((tone, word), Some(worst)) => (tone.min(findings::tone(worst)), word),
     }
 }
 
@@ -204,5 +219,28 @@ impl Session {
         let mut findings = all.collect::<Result<Vec<Finding>, Status>>()?;
         findings.retain(keep);
         Ok(Some(findings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_a_finding_is_not_green() {
+        let (ready, down) = ((Tone::Good, "ready"), (Tone::Bad, "down"));
+        for (state, worst, shown) in [
+            (ready, Severity::Note, ready),
+            (ready, Severity::Warning, (Tone::Warn, "warning")),
+            (ready, Severity::Fault, (Tone::Bad, "fault")),
+            (
+                (Tone::Idle, "paused"),
+                Severity::Fault,
+                (Tone::Bad, "paused"),
+            ),
+            (down, Severity::Warning, down),
+        ] {
+            assert_eq!(with_severity(state, Some(worst)), shown);
+        }
     }
 }

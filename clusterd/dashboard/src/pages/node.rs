@@ -24,7 +24,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
         session.findings(|finding| finding.object.id == id),
     )?;
     let (hostname, word) = (node.description.hostname.as_str(), nodes.word(node.id));
-    let (tone, state) = view.state();
+    let (tone, state) = view.health(found.as_deref().unwrap_or_default());
     let badges = html! { (parts::badge(tone, state)) span.tag { (view.role()) } };
     let availability = node.spec.availability;
     let buttons = html! {
@@ -39,7 +39,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
         (findings::card(&found.unwrap_or_default()))
         @if session.principal.sees(None) { (parts::detail()) }
         (tasks::card(address, &own, &nodes))
-        (parts::card("machine", "Machine", &machine(node, state)))
+        (parts::card("machine", "Machine", &machine(node, view.state().1)))
     })
 }
 

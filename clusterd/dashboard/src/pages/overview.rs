@@ -5,7 +5,7 @@ use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, tasks, text};
-use api::model::{Command, NodeDescription, NodeId, NodeState, Role};
+use api::model::{Command, Finding, NodeDescription, NodeId, NodeState, Role};
 use api::proto::{Disk, HistoryRequest, HistorySeries, ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
         section id="nodes" {
             h2 { "Nodes" }
             div.nodes {
-                @for view in &nodes.all { (node(view, on(Some(view.node.id)))) }
+                @for view in &nodes.all { (node(view, on(Some(view.node.id)), found.as_deref().unwrap_or_default())) }
                 @if !on(None).is_empty() {
                     article.card.node.waiting.warn id="waiting" {
                         header { h3 { "Waiting for a node" } span.count { (on(None).len()) } }
@@ -107,9 +107,9 @@ fn totals(nodes: &[NodeView], all: &[ServiceView]) -> Markup {
     }
 }
 
-fn node(view: &NodeView, own: &[&TaskView]) -> Markup {
+fn node(view: &NodeView, own: &[&TaskView], found: &[Finding]) -> Markup {
     let (node, id) = (&view.node, view.node.id.to_string());
-    let (tone, word) = view.state();
+    let (tone, word) = view.health(found);
     let description = &node.description;
     html! {
         article class={ "card node " (tone.class()) } id={ "node-" (id) } {

@@ -42,13 +42,16 @@ fn group(group: &Group<'_>) -> Markup {
     }
 }
 
-fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
-    let object = &finding.object;
-    let tone = match severity {
+pub fn tone(severity: Severity) -> Tone {
+    match severity {
         Severity::Fault => Tone::Bad,
         Severity::Warning => Tone::Warn,
         Severity::Note => Tone::Idle,
-    };
+    }
+}
+
+fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
+    let object = &finding.object;
     let url = match object.kind {
         SubjectKind::Node => Some(Page::Node.url_of(&object.id)),
         SubjectKind::Service => Some(Page::Service.url_of(&object.name)),
@@ -59,7 +62,7 @@ fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
         _ => None,
     };
     html! {
-        (parts::badge(tone, severity.as_str()))
+        (parts::badge(tone(severity), severity.as_str()))
         div {
             @for fact in api::text::facts(&titled(finding)) { p { (parts::prose(&sentence(fact, '.'))) } }
             @for cure in cures {

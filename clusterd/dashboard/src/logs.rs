@@ -85,7 +85,7 @@ fn notice(text: &str) -> Markup {
     html! { div.line.remark { (text) } }
 }
 
-fn line(record: &LogRecord) -> Markup {
+pub(crate) fn line(record: &LogRecord) -> Markup {
     if !record.notice.is_empty() {
         return notice(&record.notice);
     }

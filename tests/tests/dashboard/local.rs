@@ -180,7 +180,24 @@ fn a_stack_is_rolled_back_to_a_named_release(
     browser.click("dialog", "Roll back")?;
     browser.shows("#release-3", "rollback to 1")?;
     browser.shows("#service-r_app", "release 3")?;
-    manager.prints_soon("c exec r_app env", "V=1")?;
+    manager.prints_soon("c exec r_app env", "V=1")
+}
+
+fn a_failing_release_shows_its_reason_and_output(
+    manager: Shell<'_>,
+    browser: &mut Browser,
+) -> Result<()> {
+    browser.until("!text('#unready')")?;
+    manager.write(&format!(
+        "services: {{app: {{<<: *idle, command: [sh, -c, 'echo \"{MARKUP}\"; exit 3']}}}}"
+    ))?;
+    manager.ok("c deploy -d r")?;
+    for page in ["stack?name=r", "service?name=r_app"] {
+        browser.open(page)?;
+        browser.shows("#unready-r_app p", "code 3")?;
+        browser.shows("#unready-r_app .output", MARKUP)?;
+        fits_a_phone(browser)?;
+    }
     manager.ok("c stack rm r").map(drop)
 }
 
@@ -264,6 +281,7 @@ fn the_link_opens_a_live_dashboard_once() {
         markup_stays_text(manager, &mut browser)?;
         updates_keep_what_the_user_does(manager, &mut browser)?;
         a_stack_is_rolled_back_to_a_named_release(manager, &mut browser)?;
+        a_failing_release_shows_its_reason_and_output(manager, &mut browser)?;
         a_backup_outlives_its_page(manager, &mut browser)?;
         charts_show_requests_and_the_node_its_disk(manager, &mut browser)?;
         tasks_move_on_the_screen(lab, &mut browser)?;

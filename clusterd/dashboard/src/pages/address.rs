@@ -92,6 +92,7 @@ impl Page {
     /// Returns the interval of the inserts' updates; `None` without any.
     pub fn inserts_interval(self) -> Option<Duration> {
         match self {
+            Self::Stack | Self::Service => Some(Duration::from_secs(1)),
             Self::Overview => Some(Duration::from_secs(10)),
             _ => None,
         }

@@ -16,6 +16,7 @@ mod routes;
 mod service;
 mod source;
 mod stacks;
+mod unready;
 mod usage;
 mod volumes;
 
@@ -79,7 +80,7 @@ pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Marku
 pub(crate) async fn inserts(session: &Session, address: &Address) -> Result<Markup, Status> {
     match address.page {
         Page::Overview => within(DETAIL_BOUND, overview::loads(session)).await,
-        _ => Ok(html! {}),
+        _ => within(MAIN_BOUND, unready::card(session, address)).await,
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
     };
     Ok(html! {
         (parts::heading(Some(parent), name, &badges, &buttons))
+        section.card.insert id="unready" data-keep {}
         (findings::card(&found.unwrap_or_default()))
         @if let Some(status) = &service.update { (update(status, view.wanted, &own)) }
         (jobs::runs(service))

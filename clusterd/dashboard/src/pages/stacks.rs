@@ -68,6 +68,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     let parent = Some(("Services", Page::Services.url_of("")));
     Ok(html! {
         (parts::heading(parent, name, &html! { span.tag { "stack" } }, &buttons))
+        section.card.insert id="unready" data-keep {}
         (findings::card(&found.unwrap_or_default()))
         (parts::card("services", "Services", &services::table(&members.iter().collect::<Vec<_>>())))
         (tasks::card(address, &own, &nodes))

@@ -4,7 +4,7 @@ use super::{Address, Page};
 use crate::logs;
 use crate::session::{Session, within};
 use crate::view::parts;
-use api::model::{ServiceProgress, ServiceStage};
+use api::model::{ServiceProgress, ServiceStage, TaskId};
 use api::proto::{ListServicesRequest, LogRecord, LogsRequest};
 use futures_util::{TryStreamExt, future::join_all};
 use maud::{Markup, html};
@@ -29,12 +29,13 @@ pub(super) async fn card(session: &Session, address: &Address) -> Result<Markup,
     let reply = session.read().list_services(request).await?.into_inner();
     let mut unready = Vec::from_iter(reply.services.into_iter().filter_map(|row| {
         let progress = ServiceProgress::try_from(row.progress?).ok()?;
-        let has_output = progress.stage >= ServiceStage::Starting && progress.failed_task.is_some();
+        let has_output =
+            progress.stage >= ServiceStage::Starting && explaining(&progress).is_some();
         let has_reason = progress.stage >= ServiceStage::Waiting && !progress.text.is_empty();
         (has_output || has_reason).then_some((row.service?.spec?.name, progress))
     }));
     // The cause comes before the services that wait for it.
-    unready.sort_by_key(|(_, progress)| progress.failed_task.is_none());
+    unready.sort_by_key(|(_, progress)| explaining(progress).is_none());
     let shown = unready.iter().take(SHOWN_MAX);
     let outputs = join_all(shown.map(|(_, progress)| output(session, progress))).await;
     Ok(html! {
@@ -45,7 +46,7 @@ pub(super) async fn card(session: &Session, address: &Address) -> Result<Markup,
                     @if address.page == Page::Stack { h3 { (parts::named(Page::Service, name)) } }
                     p { (parts::prose(&progress.text)) }
                     @if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
-                        small { "Last output of " (progress.failed_name) }
+                        small { "Last output of " (explaining(progress).map_or("", |(_, name)| name)) }
                         div.output { div { @for record in &lines { (logs::line(record)) } } }
                     }
                 }
@@ -55,10 +56,16 @@ pub(super) async fn card(session: &Session, address: &Address) -> Result<Markup,
     })
 }
 
+/// Returns the task whose output explains the reason, and its name.
+fn explaining(progress: &ServiceProgress) -> Option<(TaskId, &str)> {
+    let failed = progress.failed_task.zip(Some(&*progress.failed_name));
+    failed.or(progress.starting_task.zip(Some(&*progress.starting_name)))
+}
+
 /// Returns the last lines of the task that explains the reason; `None` if the leader refuses them, or the node is silent.
 async fn output(session: &Session, progress: &ServiceProgress) -> Option<Vec<LogRecord>> {
     let request = LogsRequest {
-        target: progress.failed_task?.to_string(),
+        target: explaining(progress)?.0.to_string(),
         tail: Some(LOG_LINES),
         ..LogsRequest::default()
     };

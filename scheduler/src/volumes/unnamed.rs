@@ -57,8 +57,21 @@ pub(crate) fn restored<'a>(state: &'a State, node: &'a Node) -> impl Iterator<It
     node.description.volumes.iter().filter_map(|name| {
         let slot = unnamed_slot(name)?;
         // The node's report alone must not attract a task.
-        let restore = state.volumes().get(name.as_str())?.last_restore.as_ref()?;
-        (restore.to == node.id).then_some(slot)
+        let volume = state.volumes().get(name.as_str())?;
+        volume
+            .last_restore
+            .as_ref()
+            .filter(|restore| restore.to == node.id)?;
+        // A task that has run elsewhere since then has newer files.
+        let (service, number) = split_slot(slot);
+        let mut tasks = state.tasks_of_service(state.service_by_name(service)?.id);
+        let is_passed_over = tasks.any(|task| {
+            task.slot == number
+                && task.node != Some(node.id)
+                && has_run(task)
+                && task.meta.created_at > volume.meta.updated_at
+        });
+        (!is_passed_over).then_some(slot)
     })
 }
 

@@ -22,7 +22,7 @@ fn named_and_anonymous_volumes_come_back_until_the_disk_is_short() {
     on_own_disks(1, |[manager, worker]| {
         manager.ok("c node update --availability pause node1")?;
         manager.deploy(STACK)?;
-        manager.ok("c exec s_db touch /data/rows; c exec s_queue touch /jobs/mail")?;
+        manager.ok("c exec s_db cp /etc/hosts /data/rows; c exec s_queue touch /jobs/mail")?;
         let list = command(&manager.ok("c stack rm s")?, "--bin")?.to_owned();
         manager.prints_soon(&list, "s_queue.1.unnamed_jobs.in-bin-")?;
         let removed = manager.ok("c volume rm s_data")?;
@@ -48,6 +48,16 @@ fn named_and_anonymous_volumes_come_back_until_the_disk_is_short() {
             "c exec s_db ls /data; c exec s_queue ls /jobs",
             "rows\nmail",
         )?;
+
+        // The undo of an unused copy's removal must not replace the data in use.
+        manager.ok("docker volume create s_data; cd /var/lib/clusterd/volumes/s_data; rm volume.json; touch _data/old")?;
+        manager.prints_soon("c status", "has another copy on node node1")?;
+        let removed = manager.ok("c volume rm --node node1 s_data")?;
+        manager.fails(
+            command(&removed, "restore")?,
+            "services use another volume s_data on node node2",
+        )?;
+        manager.ok("c volume rm --permanent $(c volume ls --bin -q)")?;
 
         manager.prints_soon("c status", "volume acknowledge s_data")?;
         let status = manager.ok("c volume acknowledge s_data; c status")?;

@@ -14,7 +14,7 @@ fn unnamed_data_that_a_release_leaves_behind_is_set_aside_and_comes_back() {
         node.prints("c deploy s | head -1", set_aside)?;
 
         node.prints_soon("c volume ls", "s_queue.1.unnamed_data.aside-")?;
-        node.prints("c status", "A rollback brings them back")?;
+        node.prints("c status", "To give them back to the service")?;
 
         node.ok("c stack rollback s")?;
         node.prints("c exec s_queue cat /data/table", "rows")?;

@@ -4,11 +4,15 @@ use super::restore_plan::{self, Planner};
 use crate::control::volumes::{self, bin};
 use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
-use api::message;
-use api::model::{LEVEL_0_5, Message, NodeId, aside_time, bin_origin, kept_origin, unnamed_slot};
+use api::model::{
+    Command, LEVEL_0_5, Message, Node, NodeId, TaskState, aside_time, bin_origin, kept_origin,
+    split_slot, unnamed_slot,
+};
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
-use scheduler::volumes::{Observed, observe};
+use api::{advice, message, warning};
+use scheduler::volumes::copies::is_lost;
+use scheduler::volumes::{Observed, observe, restores};
 use std::collections::BTreeMap;
 
 /// Copies that one switch has set aside differ by at most this time in their names.
@@ -39,6 +43,35 @@ fn source(
     }
 }
 
+/// Returns the reason why the next task of a slot would not take files that are on a node.
+fn slot_obstacle(state: &State, planner: &Planner<'_>, slot: &str, node: &Node) -> Option<String> {
+    let ((name, number), host) = (split_slot(slot), &node.description.hostname);
+    if node.description.feature_level() < LEVEL_0_5 {
+        return Some(format!("node {host} runs an earlier version"));
+    }
+    let service = &**state.service_by_name(name)?;
+    let mut tasks = state.tasks_of_service(service.id);
+    let is_global = service.spec.mode.replicas().is_none();
+    let has_slot = tasks.any(|task| {
+        task.slot == number
+            && task.desired < TaskState::Remove
+            && (!is_global || task.node == Some(node.id))
+    });
+    if !has_slot && state.desired_tasks(service) > 0 {
+        Some(format!("service {name} has no replica {number} for them"))
+    } else if planner
+        .nodes_of_other_data(&[service])
+        .iter()
+        .any(|other| *other != node.id)
+    {
+        Some(format!(
+            "the other data of service {name} is not on node {host}"
+        ))
+    } else {
+        restores::obstacle(state, &[service], node)
+    }
+}
+
 /// Returns the transaction that starts the restore, and remarks.
 pub(super) fn begin(
     state: &State,
@@ -64,13 +97,40 @@ pub(super) fn begin(
         },
         ..request.clone()
     };
-    let planner = Planner::new(state, &observed, &of_origin)?;
+    let mut planner = Planner::new(state, &observed, &of_origin)?;
     planner.check_new_name()?;
     let known = &state.nodes()[&node].description;
-    if unnamed_slot(origin).is_some() && known.feature_level() < LEVEL_0_5 {
-        return Err(Refusal::first(format!(
-            "{aside} has the files of an anonymous volume; make them a named one with --as VOLUME, or roll the stack back"
-        )));
+    let host = known.hostname.as_str();
+    let renamed = advice!("to get the files as a volume with a new NAME: {command}" => volume_restore_as(Some(host), aside));
+    if let Some(why) = unnamed_slot(origin)
+        .and_then(|slot| slot_obstacle(state, &planner, slot, &state.nodes()[&node]))
+    {
+        return Err(Refusal::first(
+            message!("{aside} has the files of an anonymous volume, and {why}").and(renamed),
+        ));
+    }
+    let mut notes = Vec::new();
+    // The removed copy may have been a stale one, or that of another replica.
+    let copies = planner.copies(origin);
+    if is_in_bin
+        && !copies.is_empty()
+        && copies
+            .iter()
+            .all(|(_, copy)| copy.node != node && !is_lost(state, copy))
+    {
+        let other = &copies[0].1.hostname;
+        if copies.len() == 1 && !observed.demand.services(origin).is_empty() {
+            let replace = Command::volume_move(None, origin, host)
+                .then(Command::volume_restore_aside(host, aside));
+            return Err(Refusal::first(message!(
+                "services use another volume {origin} on node {other} now, and the removed one is on node {host}";
+                "to move them there and replace their data: {command}" => replace
+            ).and(renamed)));
+        }
+        planner.is_beside = true;
+        notes.push(warning!(
+            "node {other} has another volume {origin}, which stays, and which its tasks go on using"
+        ));
     }
     let is_alone = request.only || !request.new_name.is_empty();
     let at = aside_time(aside).unwrap_or_default();
@@ -89,10 +149,11 @@ pub(super) fn begin(
         let (name, distance) = (kept_origin(other)?, aside_time(other)?.0.abs_diff(at.0));
         // Volumes that were removed at the same time may have nothing in common.
         let is_mounted = !observed.demand.services(name).is_empty();
-        let is_tied = planner.are_tied(origin, name)
-            && (is_mounted || !(is_in_bin || unnamed_slot(origin).is_some()));
-        let is_near = distance <= SAME_SWITCH_MS;
-        let belongs = (is_near && is_tied) || (needed.contains(name) && (is_near || is_in_bin));
+        let is_tied = match unnamed_slot(origin) {
+            Some(slot) => unnamed_slot(name) == Some(slot),
+            None => planner.are_tied(origin, name) && (is_mounted || !is_in_bin),
+        };
+        let belongs = distance <= SAME_SWITCH_MS && (is_tied || needed.contains(name));
         belongs.then(|| (distance, name.to_owned(), other.clone()))
     }));
     others.sort();
@@ -107,13 +168,8 @@ pub(super) fn begin(
     let moved = (!request.new_name.is_empty() && !is_in_bin).then(|| message!(
         "the files move to volume {origin}, so {aside} is gone, and no rollback brings them back"
     ));
-    restore_plan::start(
-        &planner,
-        (&instant, from),
-        &sources,
-        Vec::from_iter(moved),
-        ids,
-    )
+    notes.extend(moved);
+    restore_plan::start(&planner, (&instant, from), &sources, notes, ids)
 }
 
 #[cfg(test)]

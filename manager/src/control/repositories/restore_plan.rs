@@ -29,6 +29,8 @@ pub(super) struct Planner<'a> {
     request: &'a RestoreVolumeRequest,
     /// Node that the user has named.
     wanted: Option<NodeId>,
+    /// The copies on other nodes stay as they are.
+    pub is_beside: bool,
 }
 
 /// Returns the name of the volume that a request fills.
@@ -236,6 +238,7 @@ impl<'a> Planner<'a> {
             observed,
             request,
             wanted: wanted.transpose()?.map(|node| node.id),
+            is_beside: false,
         })
     }
 
@@ -285,9 +288,12 @@ impl<'a> Planner<'a> {
         own.any(|service| !service.spec.job && others.iter().any(|it| it.id == service.id))
     }
 
-    fn copies(&self, name: &str) -> Copies<'a> {
+    pub fn copies(&self, name: &str) -> Copies<'a> {
         let volume = self.observed.volumes.get(name);
-        volume.map_or_else(Vec::new, |volume| current_copies(self.observed, volume))
+        let mut copies =
+            volume.map_or_else(Vec::new, |volume| current_copies(self.observed, volume));
+        copies.retain(|(_, copy)| !self.is_beside || Some(copy.node) == self.wanted);
+        copies
     }
 
     fn is_down(&self, node: NodeId) -> bool {
@@ -545,7 +551,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the nodes that have the only copy of some data of these services, or that a restore is filling one on.
-    fn nodes_of_other_data(&self, services: &[&Service]) -> BTreeSet<NodeId> {
+    pub fn nodes_of_other_data(&self, services: &[&Service]) -> BTreeSet<NodeId> {
         let data = services.iter().flat_map(|it| SlotRef::new(it, 1).data());
         let node = |data: Data<'_>| {
             let volume = self.observed.volumes.get(&data.name)?;

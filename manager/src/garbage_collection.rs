@@ -25,7 +25,7 @@ pub fn all(state: &State, at: Timestamp) -> Vec<Op> {
     ops
 }
 
-/// Removes the kept policies of volumes that no node has, and that no service or release mounts.
+/// Removes the kept policies of volumes that no node has, even in its bin, and that no service or release mounts.
 fn kept_policies(state: &State) -> impl Iterator<Item = Op> {
     let is_needed = |name: &str| {
         let mut scope = Scope::default();
@@ -35,6 +35,12 @@ fn kept_policies(state: &State) -> impl Iterator<Item = Op> {
             .flat_map(|spec| &spec.template.container.mounts);
         state.volumes().contains_key(name)
             || state.volumes().keys().any(|other| scope.has_data(other))
+            || state
+                .nodes()
+                .values()
+                .flat_map(|node| &node.description.bin)
+                .filter_map(|removed| api::model::bin_origin(removed))
+                .any(|origin| scope.has_data(origin))
             || mounts.any(|it| matches!(&it.source, MountSource::Volume(own) if own == name))
     };
     let unneeded = state

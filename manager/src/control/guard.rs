@@ -128,7 +128,11 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
         has_bin: before
             .nodes()
             .values()
-            .all(|node| node.description.feature_level() >= api::model::LEVEL_0_5),
+            .map(|node| &node.description)
+            .all(|node| {
+                node.feature_level() >= api::model::LEVEL_0_5
+                    && (node.low_disk_bytes.is_none() || node.slots.is_empty())
+            }),
         ..Verdict::default()
     };
 

@@ -245,7 +245,9 @@ fn activity(status: &RestoreStatus) -> RepositoryReport {
     let activity = match step(status) {
         _ if !status.trouble.is_empty() => format!("waiting: {}", status.trouble),
         RestoreStep::Filling if !progress.activity.is_empty() => return progress,
-        RestoreStep::Filling => "opening the repository".into(),
+        RestoreStep::Filling if status.state.iter().any(|state| !state.snapshot.is_empty()) => {
+            "opening the repository".into()
+        }
         RestoreStep::Stopping if !status.services.is_empty() => {
             format!("stopping {}", output::join(&status.services))
         }

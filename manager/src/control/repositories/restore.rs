@@ -10,6 +10,7 @@ use api::model::{Message, RestoreStep, VolumeRestore, bin_origin, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
 use api::state::State;
 use api::wire::Marked;
+use rpc::messages::{of_status, refusal};
 use scheduler::volumes::{observe, put, restores};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,12 +33,18 @@ async fn consider_bin(
     let Some((_, name)) = bin::newest(&state, &request.name).filter(|_| is_open) else {
         return Ok(None);
     };
-    if let Ok(repository) = repository_for(&state, "", &request.name, "--from")
-        && !snapshots::read(control, &repository, &request.name)
-            .await?
-            .is_empty()
-    {
-        return Ok(bin::remark(&state, &request.name).map(Message::into_warning));
+    if let Ok(repository) = repository_for(&state, "", &request.name, "--from") {
+        let remark = bin::remark(&state, &request.name);
+        let saved = snapshots::read(control, &repository, &request.name).await;
+        let with_remark = |status: Status| {
+            refusal(
+                status.code(),
+                of_status(&status).and(remark.clone().unwrap_or_default()),
+            )
+        };
+        if !saved.map_err(with_remark)?.is_empty() {
+            return Ok(remark);
+        }
     }
     request.name = name.into();
     Ok(None)

@@ -56,11 +56,13 @@ pub fn holder(state: &State, name: &str, named: &str) -> Result<NodeId, Refusal>
     ))
 }
 
-/// Returns the remarks about earlier data of a service that a deploy creates.
-pub fn of_new_service(state: &State, service: &Service) -> Vec<Message> {
+/// Returns the remarks about earlier data for the volumes that a deploy creates. `state` is that before the deploy.
+pub fn of_deploy(state: &State, service: &Service) -> Vec<Message> {
     let name = &service.spec.name;
-    let is_own =
-        |origin: &&str| unnamed_slot(origin).is_some_and(|slot| split_slot(slot).0 == name);
+    let is_new = !state.services().contains_key(&service.id);
+    let is_own = |origin: &&str| {
+        is_new && unnamed_slot(origin).is_some_and(|slot| split_slot(slot).0 == name)
+    };
     let volumes = || {
         state
             .nodes()
@@ -82,6 +84,13 @@ pub fn of_new_service(state: &State, service: &Service) -> Vec<Message> {
     });
     taken
         .into_iter()
-        .chain(new.filter_map(|origin| remark(state, origin)))
+        .chain(
+            new.filter_map(|origin| remark(state, origin))
+                .map(|remark| {
+                    remark.after(format_args!(
+                        "service {name} starts with an empty volume, while "
+                    ))
+                }),
+        )
         .collect()
 }

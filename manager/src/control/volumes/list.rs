@@ -298,8 +298,7 @@ pub async fn remove(
     let (name, is_permanent) = (request.name, request.is_permanent);
     let in_bin = bin_origin(&name).is_some();
     if in_bin && !is_permanent {
-        let node = Some(request.node.as_str()).filter(|node| !node.is_empty());
-        return Err(Refusal::first(message!("volume {name} is in the bin already"; "to delete it for good: {command}" => volume_rm_permanent(node, &name))).into());
+        return Err(in_bin_already(&request.node, &name).into());
     }
     let (mut places, chosen, sharing) = control
         .read(|state| {
@@ -333,7 +332,15 @@ pub async fn remove(
     }
     let holder = match holder(&name, &listed) {
         Ok(holder) => holder,
-        Err(refusal) => return Err(with_suggestion(control, &name, refusal).into()),
+        Err(refusal) => {
+            let removed = super::bin::newest(&state, &name)
+                .filter(|_| is_permanent && listed.volumes.is_empty());
+            return Err(match removed {
+                Some((node, kept)) => in_bin_already(&lookup::name(node), kept),
+                None => with_suggestion(control, &name, refusal),
+            }
+            .into());
+        }
     };
     places.retain(|place| convert::id_bytes(place.node.0) == holder.node_id);
     let Some(place) = places.first() else {
@@ -366,6 +373,13 @@ pub async fn remove(
             ),
         )),
     }
+}
+
+fn in_bin_already(node: &str, name: &str) -> Refusal {
+    let node = Some(node).filter(|node| !node.is_empty());
+    Refusal::first(
+        message!("volume {name} is in the bin already"; "to delete it for good: {command}" => volume_rm_permanent(node, name)),
+    )
 }
 
 /// Refuses a removal that may delete files of other nodes unnoticed. A plugin gives the nodes in `sharing` the same files.

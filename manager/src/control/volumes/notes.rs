@@ -22,9 +22,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
     {
         let name = &service.spec.name;
         notes.extend(super::plugins::notes(after, service));
-        if !before.services().contains_key(&service.id) {
-            notes.extend(super::bin::of_new_service(before, service));
-        }
+        notes.extend(super::bin::of_deploy(before, service));
         for data in SlotRef::new(service, 1)
             .data()
             .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))
@@ -32,6 +30,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
             if !is_folder(&data.name)
                 && !data.is_template
                 && !stack.volumes.contains_key(&data.name)
+                && super::bin::newest(before, &data.name).is_none()
             {
                 notes.extend(missing_external(&observed, &data.name));
             }

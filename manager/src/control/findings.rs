@@ -31,11 +31,16 @@ pub async fn acknowledge(control: &Control, request: VolumePlace) -> Result<Done
             ))),
             ops => Ok(Change {
                 ops,
-                answer: Done {},
+                answer: Vec::from_iter(
+                    acknowledged::effects(state, &request.name)
+                        .map(|stored| message!("Acknowledged: {}", stored.content.text)),
+                ),
             }),
         },
     );
-    change.await
+    let ended = change.await?;
+    control.remarks().extend(ended);
+    Ok(Done {})
 }
 
 /// Returns the findings that a diagnosis adds to its own. It examines managers, nodes and their network itself.

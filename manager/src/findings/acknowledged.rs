@@ -1,7 +1,7 @@
 //! Ends the warnings about changes of a volume that a user has intended. Pure.
 
 use api::model::{Command, Cure, DataChange, DataChangeKind, KeptCopy, Node, NodeId, aside_origin};
-use api::state::{Op, State};
+use api::state::{Op, State, Stored};
 
 /// Returns the cure that each such warning offers.
 pub fn cure(volume: &str) -> Cure {
@@ -11,14 +11,19 @@ pub fn cure(volume: &str) -> Cure {
     )
 }
 
+/// Returns the recorded effects on a volume that are findings.
+pub fn effects<'a>(state: &'a State, volume: &str) -> impl Iterator<Item = Stored<'a, DataChange>> {
+    // Nodes act on the records of files to set aside.
+    (state.records::<DataChange>()).filter(move |stored| {
+        stored.content.data == volume && stored.content.kind != DataChangeKind::SetAside
+    })
+}
+
 /// Returns the changes that acknowledge all present warnings of this kind about a volume.
 pub fn changes(state: &State, volume: &str) -> Vec<Op> {
-    // Nodes act on the records of files to set aside.
-    let effects = (state.records::<DataChange>()).filter(|stored| {
-        stored.content.data == volume && stored.content.kind != DataChangeKind::SetAside
-    });
-    let mut ops =
-        Vec::from_iter(effects.map(|stored| Op::remove_record::<DataChange>(stored.name)));
+    let mut ops = Vec::from_iter(
+        effects(state, volume).map(|stored| Op::remove_record::<DataChange>(stored.name)),
+    );
     for node in state.nodes().values() {
         let own = node
             .description

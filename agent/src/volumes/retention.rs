@@ -11,7 +11,7 @@ use prost::Message;
 use std::collections::VecDeque;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
@@ -23,7 +23,8 @@ const REMOVED_MAX: usize = 64;
 pub struct Retention {
     file: PathBuf,
     list: watch::Sender<Arc<Retained>>,
-    needs_save: AtomicBool,
+    /// Locked during a save, because all saves use one draft file.
+    needs_save: Mutex<bool>,
     removed: Mutex<VecDeque<CopyId>>,
     /// The daemon is ending in an orderly way.
     pub(crate) is_stopping: AtomicBool,
@@ -42,7 +43,7 @@ impl Retention {
         Self {
             file,
             list: watch::Sender::new(Arc::new(list.unwrap_or_default())),
-            needs_save: AtomicBool::new(false),
+            needs_save: Mutex::new(false),
             removed: Mutex::default(),
             is_stopping: AtomicBool::new(false),
         }
@@ -61,7 +62,10 @@ impl Retention {
     pub(crate) fn set(&self, list: Retained) {
         if *self.list() != list {
             self.list.send_replace(Arc::new(list));
-            self.needs_save.store(true, Ordering::Relaxed);
+            *self
+                .needs_save
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = true;
             if let Err(error) = self.save() {
                 tracing::error!(%error, "can't store the list of volumes and images that services need");
             }
@@ -70,10 +74,14 @@ impl Retention {
 
     /// Stores the list unless the file is current.
     pub(crate) fn save(&self) -> Result<(), crate::saved_state::StorageError> {
-        if self.needs_save.load(Ordering::Relaxed) {
+        let mut needs_save = self
+            .needs_save
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if *needs_save {
             let bytes = proto::Retained::from(&*self.list()).encode_to_vec();
             rpc::blocking(|| replace_file_blocking(&self.file, &bytes))?;
-            self.needs_save.store(false, Ordering::Relaxed);
+            *needs_save = false;
         }
         Ok(())
     }

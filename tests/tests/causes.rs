@@ -21,7 +21,7 @@ fn a_pipe_gets_each_reason_and_the_last_output_once() {
     in_lab(1, |[node]| {
         node.deploy(BEFORE)?;
         node.write(STACK)?;
-        node.ok("c deploy s >said 2>&1 </dev/null &")?;
+        node.ok("clusterctl deploy s >said 2>&1 </dev/null &")?;
         let parts = [
             "s_slow.1 | step-7",
             "s_greedy.1 on node1 starting: a process was killed: out of memory (limit 64 MiB)",
@@ -48,4 +48,15 @@ fn each_of_ten_mistakes_is_named() {
     let programs = cluster_tests::paths::bin_dir().expect("the programs");
     let named = cluster_tests::bench::mistakes::measure(&programs).expect("each cause");
     assert_eq!(named.len(), 10);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_new_service_that_keeps_crashing_before_it_listens_fails_its_release() {
+    in_lab(1, |[node]| {
+        node.write("services: {web: {<<: *idle, command: sh -c 'echo loading; sleep 9; exit 3', x-routes: ['http://a.test -> 80']}}")?;
+        node.ok("clusterctl deploy s >said 2>&1 </dev/null &")?;
+        node.prints_soon("cat said", "s_web.1 | loading")?;
+        node.prints_soon("grep 'release 1 has failed' said", "exit code 3")
+    });
 }

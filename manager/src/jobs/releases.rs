@@ -196,7 +196,10 @@ impl Job {
             else {
                 let has_passed = next.result == ReleaseResult::Deploying && !next.cause.is_none();
                 return if has_passed {
-                    next.with_result(ReleaseResult::Deploying)
+                    Release {
+                        troubled_at: next.troubled_at.filter(|_| next.is_applied()),
+                        ..next.with_result(ReleaseResult::Deploying)
+                    }
                 } else {
                     next
                 };

@@ -174,7 +174,9 @@ fn by_services(
         ServiceStage::Retrying => {}
         ServiceStage::Starting | ServiceStage::Waiting => troubled_at = None,
         ServiceStage::Watched | ServiceStage::Works => {
-            (phase, troubled_at) = (ReleasePhase::Watching, None);
+            phase = ReleasePhase::Watching;
+            // A program that crashes each time before it listens is ready in between.
+            troubled_at.take_if(|_| release.untried.is_empty());
         }
     }
     ((phase, troubled_at) != (release.phase, release.troubled_at)).then(|| Release {

@@ -12,6 +12,7 @@ use std::time::Duration;
 const SHOWN_MAX: usize = 200;
 /// Length from which the last line of a long output stands alone, as that of a Python traceback does.
 const SENTENCE_MIN: usize = 40;
+const TIMED_OUT: &str = "Health check exceeded timeout";
 /// Exit code of a check that has not run to its end, as in Docker.
 const NO_RESULT: i32 = -1;
 
@@ -30,7 +31,12 @@ impl CheckResult {
     pub(super) fn summary(&self) -> ProbeResult {
         match (self.exit_code, shown(&self.output)) {
             (0, _) => Ok(()),
-            (NO_RESULT, _) => Err(inert(printable_within(&self.output, SHOWN_MAX).trim())),
+            (NO_RESULT, _) => Err(match self.output.split_once("): ") {
+                Some((timeout, output)) if timeout.starts_with(TIMED_OUT) => {
+                    format!("{timeout}): {}", shown(output))
+                }
+                _ => inert(printable_within(&self.output, SHOWN_MAX).trim()),
+            }),
             (code, output) if output.is_empty() => Err(format!("exit code {code}")),
             (code, output) => Err(format!("exit code {code}: {output}")),
         }
@@ -73,7 +79,7 @@ impl Prober {
 fn timed_out(limit: Duration, output: &[u8]) -> String {
     let separator = if output.is_empty() { "" } else { ": " };
     let output = String::from_utf8_lossy(output);
-    format!("Health check exceeded timeout ({limit:?}){separator}{output}")
+    format!("{TIMED_OUT} ({limit:?}){separator}{output}")
 }
 
 /// Returns the end of the output, which has the cause, as one line without control characters.

@@ -419,7 +419,7 @@ impl TaskMachine {
         let mut why = Message::from(result.err().unwrap_or_default());
         if self.ready_at.is_none() && health.failures() > 0 {
             let limit = seconds_text(health.start_limit_ms());
-            why = why.joined("; ", advice!("if the program needs more than {limit} to start, raise healthcheck.start_period"));
+            why = why.joined("; ", advice!("correct the program or its check. Only if it needs more than {limit} to start, raise healthcheck.start_period"));
         }
         match verdict {
             Verdict::Healthy => {

@@ -315,7 +315,7 @@ pub(crate) fn reason(task: &Task) -> Message {
     let why = match (task.status.message.as_str(), task.status.exit_code) {
         ("", Some(code)) => message!("exit code {code}"),
         ("", None) => task.status.state.as_str().into(),
-        _ => task.status.message.clone(),
+        _ => task.message_without_id(),
     };
     why.after(format_args!("task {} failed: ", task.name()))
 }

@@ -23,6 +23,26 @@ pub(super) fn add(
         let symptoms = running.filter_map(|task| symptom(state, service, task));
         progress.text = symptoms.max_by_key(Message::is_warning).unwrap_or_default();
     }
+    // The first tasks of a service are ready before they listen, so the release has their reason.
+    let release = service
+        .spec
+        .stack
+        .as_deref()
+        .and_then(|stack| state.applied_releases(stack).next());
+    if let Some(release) = release.filter(|release| {
+        release.cause == FailureCause::Route && release.culprit == service.spec.name
+    }) && progress.stage <= Stage::Watched
+        && release.untried.contains(&release.culprit)
+        && let Some(task) = state
+            .tasks_of_service(service.id)
+            .filter(|task| task.is_ready())
+            .min_by_key(|task| task.slot)
+    {
+        (progress.starting_task, progress.starting_name) = (Some(task.id), task.name());
+        if progress.text.is_empty() {
+            progress.text = release.reason.clone();
+        }
+    }
     progress
 }
 

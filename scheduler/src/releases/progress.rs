@@ -6,7 +6,8 @@ use api::findings::{has_no_node, update_effect};
 use api::message;
 use api::model::{
     FailureAction, FailureCause, Message, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS,
-    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateStatus,
+    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState,
+    UpdateStatus,
 };
 use api::state::State;
 
@@ -152,7 +153,17 @@ impl Judge<'_> {
         let is_failure =
             |task: &Task| task.has_exited() || task.status.state == TaskState::Rejected;
         // A start is a retry only if the task before it has failed.
-        let retry = own.iter().take(2).find(|it| is_failure(it));
+        // The same file may have failed in an earlier deploy.
+        let update = service
+            .update
+            .as_ref()
+            .filter(|update| update.state == UpdateState::Updating);
+        let is_recent =
+            |task: &Task| update.is_none_or(|update| task.meta.created_at >= update.started_at);
+        let retry = own
+            .iter()
+            .take(2)
+            .find(|it| is_failure(it) && is_recent(it));
         let retrying = || retry.map(|it| self.failure(Stage::Retrying, it));
         let starting = |task: &Task| ServiceProgress {
             starting_task: task.has_started().then_some(task.id),

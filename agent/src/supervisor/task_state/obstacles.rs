@@ -27,7 +27,7 @@ impl Obstacles {
         if !Reason::OutOfMemory.is_in(&symptom) {
             return symptom;
         }
-        self.reported = symptom.and(advice!("raise deploy.resources.limits.memory"));
+        self.reported = symptom.and(advice!("raise mem_limit or deploy.resources.limits.memory"));
         self.out_of_memory.insert(self.reported.clone()).clone()
     }
 

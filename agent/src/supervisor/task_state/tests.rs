@@ -493,7 +493,7 @@ fn fails(second: u64, why: &str) -> (u64, Input) {
 
 #[test]
 fn each_new_reason_of_a_start_is_reported_and_names_the_start_period_once_that_is_over() {
-    let advice = "if the program needs more than 11s to start, raise healthcheck.start_period";
+    let advice = "correct the program or its check. Only if it needs more than 11s to start, raise healthcheck.start_period";
     assert_eq!(
         messages([
             fails(1, "a"),
@@ -516,7 +516,8 @@ fn each_new_reason_of_a_start_is_reported_and_names_the_start_period_once_that_i
 #[test]
 fn a_kill_for_memory_explains_failed_checks_until_one_passes() {
     let killed = || (1, Input::Symptom(Reason::OutOfMemory.into()));
-    let cause = "a process was killed: out of memory; raise deploy.resources.limits.memory";
+    let cause =
+        "a process was killed: out of memory; raise mem_limit or deploy.resources.limits.memory";
     assert_eq!(
         messages([killed(), fails(10, "timeout"), fails(11, "timeout")]),
         [cause, &format!("unhealthy: {cause}")]

@@ -8,7 +8,10 @@ use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::{Command, Cure, FailureCause, Health, Message, ReleasePhase, ReleaseResult};
+use api::model::{
+    Command, Cure, FailureCause, Health, Message, ReleasePhase, ReleaseResult, UpdateOrder,
+    UpdateState,
+};
 use api::proto::{DeployStackReply, ListRoutesRequest, ListServicesRequest, ReleaseRow};
 use std::time::Instant;
 
@@ -250,13 +253,39 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
             false => subject(served.map(|it| it.url.clone()).collect()),
         }
     };
-    let site = (names(&|it| it.running == 0 && !has_stand_in(it)).map(|it| format!("{it} down")))
+    let culprit = rows
+        .iter()
+        .find(|row| is_applied && own.is_some_and(|own| own.culprit == row.service.spec.name));
+    let update = culprit.and_then(|row| row.service.update.as_ref());
+    // All its tasks were stopped. Those that return may not listen yet.
+    let was_down = update
+        .is_some_and(|update| matches!(update.cause, FailureCause::Crash | FailureCause::Route))
+        && culprit.is_some_and(|row| {
+            let at_once = row.service.spec.update.parallelism;
+            (at_once == 0 || row.wanted <= at_once)
+                && row.service.spec.update.order == UpdateOrder::StopFirst
+                && row.service.spec.served_routes().next().is_some()
+        });
+    let up_text = if was_down { "coming back" } else { "still up" };
+    let returning = culprit.filter(|_| {
+        update.is_some_and(|update| {
+            update.state == UpdateState::RollingBack && !update.cause.is_none()
+        })
+    });
+    let returning =
+        returning.map(|row| format!("{} is going back by itself", row.service.spec.name));
+    let site = returning
+        .or(names(&|it| it.running == 0 && !has_stand_in(it)).map(|it| format!("{it} down")))
         .or_else(|| {
             names(&|it| it.health == Some(Health::Fault) && !has_stand_in(it))
                 .map(|it| format!("{it} partly or wholly down"))
         })
         // Without a release, the wait may have failed for a route.
-        .or_else(|| number.and_then(|_| up()).map(|it| format!("{it} still up")));
+        .or_else(|| {
+            number
+                .and_then(|_| up())
+                .map(|it| format!("{it} {up_text}"))
+        });
     match site.filter(|_| !is_closed) {
         Some(site) => failure.facts.insert(0, format!("{release}, and {site}")),
         None => failure.facts[0] = format!("{release}, and {}", failure.facts[0]),

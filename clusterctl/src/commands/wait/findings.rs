@@ -5,7 +5,7 @@ use crate::commands::rows::{ServiceRow, convert_rows};
 use crate::commands::status::findings::of_status;
 use crate::screen;
 use anyhow::Result;
-use api::model::{Finding, FindingKind as Kind, Severity, SubjectKind};
+use api::model::{FailureCause, Finding, FindingKind as Kind, Severity, SubjectKind};
 use api::proto::{GetStatusRequest, ListServicesRequest};
 use std::collections::BTreeSet;
 
@@ -40,12 +40,19 @@ pub async fn show(
     let words = failure.unwrap_or_default().split([' ', ',', ':', ';', '`']);
     let told: BTreeSet<&str> = words.collect();
     let is_untold = |name: &str| names.contains(name) && !told.contains(name);
+    let only_waits = |name: &str| {
+        let own = services.iter().filter(|row| row.service.spec.name == name);
+        own.flat_map(|row| &row.service.update)
+            .any(|update| update.cause == FailureCause::Dependency)
+    };
     let is_relevant = |found: &Finding| match found.kind {
         Kind::PortInUse => ports.contains(&found.port),
         Kind::Firewall | Kind::RouteOverlap | Kind::PortClosed | Kind::PathMtu => true,
         // A wait that has succeeded may have met a crash loop while its task ran.
         Kind::TasksMissing => is_untold(&found.object.name),
-        Kind::Update => has_failed && is_untold(&found.object.name),
+        Kind::Update => {
+            has_failed && is_untold(&found.object.name) && !only_waits(&found.object.name)
+        }
         Kind::NodeDown | Kind::DiskFull => has_failed,
         // The change that has caused these has printed them.
         Kind::DataChange | Kind::UnusedCopy => false,

@@ -5,12 +5,12 @@ use crate::client::Client;
 use crate::commands::rows::ServiceRow;
 use crate::output::few;
 use crate::progress::Progress;
-use api::message;
 use api::model::{
-    Message, RELEASE_PATIENCE_MS, Reason, ReleasePhase, ServiceProgress, ServiceStage as Stage,
-    TaskId,
+    FailureCause, Message, RELEASE_PATIENCE_MS, Reason, ReleasePhase, ServiceProgress,
+    ServiceStage as Stage, TaskId, UpdateState,
 };
 use api::proto::ReleaseRow;
+use api::{advice, message, warning};
 use std::collections::BTreeSet;
 
 /// Largest number of services that are shown one by one.
@@ -41,11 +41,31 @@ pub fn progress_of(row: &ServiceRow) -> ServiceProgress {
     })
 }
 
+/// Returns the warning that an update has stopped the last task of a site.
+fn outage(row: &ServiceRow, is_deploy: bool) -> Option<Message> {
+    let (spec, update) = (&row.service.spec, row.service.update.as_ref()?);
+    (row.running == 0 && row.service.proven.is_some() && update.state == UpdateState::Updating)
+        .then_some(())?;
+    let (url, name) = (spec.served_routes().next()?.url(), &spec.name);
+    let mut text = warning!("{url} doesn't answer until the new task of {name} is ready");
+    let mounts = &spec.template.container.mounts;
+    if row.wanted == 1 && mounts.iter().all(|mount| mount.read_only) {
+        text = text.and(advice!("with two replicas, the site would stay up"));
+    }
+    if let Some(stack) = spec.stack.as_deref().filter(|_| is_deploy) {
+        text = text.and(
+            advice!("to go back now, press Ctrl-C and run {command}" => stack_rollback(stack)),
+        );
+    }
+    Some(text)
+}
+
 /// The lines of one wait.
 pub struct Screen<'a> {
     client: &'a Client,
     progress: Progress,
     is_quiet: bool,
+    is_deploy: bool,
     printed: BTreeSet<String>,
     /// Failed tasks whose output has been read.
     failed: BTreeSet<TaskId>,
@@ -62,6 +82,7 @@ impl<'a> Screen<'a> {
                 Progress::start()
             },
             is_quiet,
+            is_deploy: false,
             printed: BTreeSet::new(),
             failed: BTreeSet::new(),
             starts: Vec::new(),
@@ -70,12 +91,19 @@ impl<'a> Screen<'a> {
 
     fn print_once(&mut self, text: &Message) {
         if !text.is_empty() && self.printed.insert(text.to_string()) {
-            self.progress.print(text);
+            // Each replica and each attempt has the same advice.
+            let is_repeated =
+                !text.has_command() && !self.printed.insert(text.advice().to_string());
+            match is_repeated && !text.is_warning() {
+                true => self.progress.print(text.cause()),
+                false => self.progress.print(text),
+            }
         }
     }
 
     /// Shows the leader's work for a release, or else its services.
     pub async fn show_release(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) {
+        self.is_deploy = release.restores.is_none();
         release.remarks().iter().for_each(|it| self.print_once(it));
         match release.known_phase() {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring)
@@ -85,7 +113,7 @@ impl<'a> Screen<'a> {
             }
             _ => self.show(rows).await,
         }
-        if release.failure().is_none() && !release.reason.is_empty() {
+        if release.failure().is_none() && !release.reason.is_empty() && self.starts.is_empty() {
             self.progress.show(&release.reason);
         }
     }
@@ -126,10 +154,13 @@ impl<'a> Screen<'a> {
                 .filter(|_| self.starts.len() < STARTS_MAX);
             let is_live = is_terminal
                 && starting.is_some()
-                && progress.stage == Stage::Starting
+                && progress.stage <= Stage::Starting
                 && !progress.text.is_warning();
-            // The error repeats the text of a failure.
-            if progress.stage != Stage::Failed && !row.service.is_halted() && !is_live {
+            // The error repeats the text of a failure, and names the service that this one waits for.
+            let is_in_error = progress.stage == Stage::Failed
+                || row.service.is_halted()
+                || progress.cause == FailureCause::Dependency;
+            if !is_in_error && !is_live {
                 self.print_once(&progress.text);
             }
             if let Some(task) = progress
@@ -143,6 +174,9 @@ impl<'a> Screen<'a> {
                 let mut start = known.unwrap_or_else(|| Start::new(task, &progress.starting_name));
                 let line = start.update(self.client, &progress, is_terminal).await;
                 self.print_once(&line.filter(|_| !is_terminal).unwrap_or_default().into());
+                if start.is_stuck() {
+                    self.print_once(&outage(row, self.is_deploy).unwrap_or_default());
+                }
                 self.starts.push(start);
             }
             worst = worst.max(progress.stage);

@@ -189,6 +189,7 @@ impl Waiting<'_> {
                         "the cluster keeps trying"
                     }
                     _ if release.restores.is_some() => "correct the cause and try again",
+                    _ if !reason.advice().is_empty() => "then deploy again",
                     cause => cause.advice(),
                 };
                 bail!(self.failure(culprit, vec![reason, advice.into()]))

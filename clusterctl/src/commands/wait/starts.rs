@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 /// Time for which a start is not worth a line.
 const QUIET: Duration = Duration::from_secs(2);
+const STUCK: Duration = Duration::from_secs(8);
 /// Shortest time between two reads of a task's output.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time to wait for the output of a task.
@@ -67,7 +68,7 @@ impl Start {
         progress: &ServiceProgress,
         is_terminal: bool,
     ) -> Option<String> {
-        if progress.stage == ServiceStage::Starting && !progress.text.is_warning() {
+        if progress.stage <= ServiceStage::Starting && !progress.text.is_warning() {
             self.reason = progress.text.to_string();
         }
         if Instant::now() < self.next_read {
@@ -86,6 +87,11 @@ impl Start {
         self.next_read = Instant::now() + pause;
         self.output = line?;
         Some(format!("{} | {}", self.name, self.output))
+    }
+
+    /// Returns true if the task has had a problem for longer than most starts take.
+    pub fn is_stuck(&self) -> bool {
+        !self.reason.is_empty() && self.since.elapsed() >= STUCK
     }
 
     /// Returns the lines for a terminal.

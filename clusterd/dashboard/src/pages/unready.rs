@@ -29,8 +29,7 @@ pub(super) async fn card(session: &Session, address: &Address) -> Result<Markup,
     let reply = session.read().list_services(request).await?.into_inner();
     let mut unready = Vec::from_iter(reply.services.into_iter().filter_map(|row| {
         let progress = ServiceProgress::try_from(row.progress?).ok()?;
-        let has_output =
-            progress.stage >= ServiceStage::Starting && explaining(&progress).is_some();
+        let has_output = explaining(&progress).is_some();
         let has_reason = progress.stage >= ServiceStage::Waiting && !progress.text.is_empty();
         (has_output || has_reason).then_some((row.service?.spec?.name, progress))
     }));

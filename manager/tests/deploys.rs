@@ -112,11 +112,13 @@ async fn a_dry_run_returns_the_changes_and_makes_none() {
     let stacks = control.list_stacks(ListStacksRequest {}).await.unwrap();
     assert_eq!(stacks.into_inner().stacks, []);
 
-    let mut wrong = stack("shop", "a", false);
-    wrong.spec.as_mut().unwrap().external_networks = vec!["none".into()];
+    let mut wrong = stack("shop", "a", true);
+    let spec = wrong.spec.as_mut().unwrap();
+    spec.networks.clear();
+    spec.external_networks = vec!["shop_own".into()];
     let refused = control.deploy_stack(dry_run(wrong)).await.unwrap_err();
     assert!(
-        refused.message().contains("network none is external"),
+        refused.message().contains("network shop_own is external"),
         "{refused}"
     );
     boss.kill().await;

@@ -131,6 +131,7 @@ pub fn single(
     let spec = StackSpec {
         external_networks: service.networks.keys().cloned().collect(),
         external_payloads: payloads::used_by(service).into_iter().collect(),
+        services: [(name.clone(), service.clone())].into(),
         ..StackSpec::default()
     };
     let ids = Ids {

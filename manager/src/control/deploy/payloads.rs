@@ -26,7 +26,12 @@ impl Plan {
         new_id: &mut impl FnMut() -> u128,
     ) -> BTreeMap<PayloadKey, PayloadId> {
         let mut ids = BTreeMap::new();
-        for key in &spec.external_payloads {
+        let used: BTreeSet<PayloadKey> = spec.services.values().flat_map(used_by).collect();
+        for key in spec
+            .external_payloads
+            .iter()
+            .filter(|key| used.contains(key))
+        {
             let newest = self
                 .state
                 .payloads_named(key)
@@ -37,7 +42,6 @@ impl Plan {
                 None => self.no_external(key),
             }
         }
-        let used: BTreeSet<PayloadKey> = spec.services.values().flat_map(used_by).collect();
         for wanted in spec
             .payloads
             .iter()

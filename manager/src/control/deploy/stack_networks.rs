@@ -15,7 +15,16 @@ impl Plan {
         new_id: &mut impl FnMut() -> u128,
     ) -> BTreeMap<String, NetworkId> {
         let mut ids = BTreeMap::new();
-        for name in &spec.external_networks {
+        let used: BTreeSet<&String> = spec
+            .services
+            .values()
+            .flat_map(|service| service.networks.keys())
+            .collect();
+        for name in spec
+            .external_networks
+            .iter()
+            .filter(|name| used.contains(name))
+        {
             match self.state.network_by_name(name) {
                 Some(network) => drop(ids.insert(name.clone(), network.id)),
                 None => {
@@ -28,11 +37,6 @@ impl Plan {
                 }
             }
         }
-        let used: BTreeSet<&String> = spec
-            .services
-            .values()
-            .flat_map(|service| service.networks.keys())
-            .collect();
         for (name, wanted) in spec.networks.iter().filter(|(name, _)| used.contains(name)) {
             let id = match self.state.network_by_name(name).cloned() {
                 Some(there) => self.kept_network(&there, wanted),

@@ -211,6 +211,19 @@ fn changed_labels_replace_no_tasks() {
 }
 
 #[test]
+fn external_objects_that_no_service_uses_need_not_exist() {
+    let mut spec = file("x");
+    let config = PayloadKey {
+        kind: PayloadKind::Config,
+        ..key("former")
+    };
+    spec.external_payloads.extend([key("former"), config]);
+    spec.external_networks.push("former".into());
+    let reply = deploy(&mut with_key(), &spec);
+    assert!(reply.created.contains(&"service shop_web".into()));
+}
+
+#[test]
 fn each_refusal_names_the_secret_and_the_cure() {
     let empty = cluster_state();
     let missing = "secret key is external and does not exist: create it with `clusterctl secret create key FILE`";

@@ -155,17 +155,16 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     let mut project = project::Project::read(client, &mut spec, checkout).await?;
     let is_built =
         |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
-    let pulled = spec
-        .services
-        .iter()
-        .filter(|(_, service)| args.pull && !is_built(&service.spec.template.container.image));
-    let pull: Vec<String> = pulled.map(|(name, _)| name.clone()).collect();
+    let (built, mut pull): (Vec<_>, Vec<_>) = (spec.services.keys().cloned())
+        .partition(|name| is_built(&spec.services[name].spec.template.container.image));
+    pull.retain(|_| args.pull);
     if args.plan {
         let request = DeployStackRequest {
             spec: None,
             dry_run: Some((&spec).into()),
             level: api::model::LEVEL,
             pull,
+            built,
             show_values: args.show_values,
             ..DeployStackRequest::default()
         };

@@ -21,11 +21,19 @@ pub struct Resolved<'a> {
 
 impl<'a> Resolved<'a> {
     /// Looks up the tags. Those of the services in `pull` are looked up in their registries, unless their policy forbids it.
-    pub async fn new(control: &Control, stack: &'a StackSpec, pull: &[String]) -> Self {
+    /// Those of the services in `built` are looked up only on the nodes.
+    pub async fn new(
+        control: &Control,
+        stack: &'a StackSpec,
+        pull: &[String],
+        built: &[String],
+    ) -> Self {
         let mut pulling = stack.clone();
         for (name, service) in &mut pulling.services {
             let policy = &mut service.spec.template.container.pull_policy;
-            if *policy == PullPolicy::Missing && pull.contains(name) {
+            if built.contains(name) {
+                *policy = PullPolicy::Never;
+            } else if *policy == PullPolicy::Missing && pull.contains(name) {
                 *policy = PullPolicy::Always;
             }
         }
@@ -48,7 +56,7 @@ impl<'a> Resolved<'a> {
         let state = control.local.handle.read(State::clone);
         let source = sources::find(&state, &stack.name)?;
         let ungiven = limits::with_ungiven_images(&state, stack, source);
-        let resolved = Self::new(control, stack, &[pull, &ungiven].concat()).await;
+        let resolved = Self::new(control, stack, &[pull, &ungiven].concat(), &[]).await;
         let pinned = resolved.pinned(&state);
         for spec in ungiven.iter().map(|name| &pinned.services[name].spec) {
             let container = &spec.template.container;

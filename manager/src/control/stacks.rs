@@ -40,7 +40,7 @@ pub async fn deploy(
     if let Some(spec) = request.dry_run {
         let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
         check_ports(control, &spec).await?;
-        let images = Resolved::new(control, &spec, &request.pull).await;
+        let images = Resolved::new(control, &spec, &request.pull, &request.built).await;
         let plan = |state: &State| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
@@ -72,7 +72,7 @@ pub async fn deploy(
     control.read_own(run)?;
     check_ports(control, &spec).await?;
     let images = match request.source_run {
-        0 => Resolved::new(control, &spec, &request.pull).await,
+        0 => Resolved::new(control, &spec, &request.pull, &[]).await,
         _ => Resolved::of_commit(control, &spec, &request.pull).await?,
     };
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());

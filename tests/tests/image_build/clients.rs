@@ -50,6 +50,14 @@ services:
       placement: {constraints: [node.hostname==node2]}
       update_config: {monitor: 1s}";
     let project = Project::new(lab, DOCKERFILE)?;
+    project.write(
+        "compose.yaml",
+        "services: {web: {build: ., image: '127.0.0.1:5999/web'}}",
+    )?;
+    for (option, warns) in [("", false), ("--no-build", true)] {
+        let plan = project.run(&format!("clusterctl deploy --plan {option} shop 2>&1"))?;
+        ensure!(plan.contains("shop_web can't start") == warns, "{plan}");
+    }
     project.write("compose.yaml", stack)?;
     for (word, change) in [("one", "created"), ("one", "unchanged"), ("two", "updated")] {
         let output = project.run(&format!("WORD={word} clusterctl deploy shop 2>&1"))?;

@@ -27,10 +27,10 @@ pub enum Error {
         looked_for: String,
     },
     /// The text can't name an image.
-    #[error(
-        "`{name}` is not an image name: {reason}; write NAME[:TAG], REGISTRY/NAME[:TAG] or NAME@sha256:DIGEST"
-    )]
+    #[error("`{name}` is not an image name: {reason}; write {forms}")]
     BadReference {
+        /// Forms that are valid in this place.
+        forms: &'static str,
         /// Text from the user.
         name: String,
         /// Cause of the refusal.

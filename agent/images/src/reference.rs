@@ -50,14 +50,18 @@ impl Reference {
     pub fn check_new(&self) -> Result<(), Error> {
         let name = self.familiar();
         let reason = if self.digest().is_some() {
-            "a new name can't have a digest; write NAME[:TAG]"
+            "a new name can't have a digest"
         } else if name.starts_with("sha256:") {
             "it would be read as an id; choose another name than sha256"
         } else {
             return Ok(());
         };
         let reason = reason.to_owned();
-        Err(Error::BadReference { name, reason })
+        Err(Error::BadReference {
+            name,
+            reason,
+            forms: "NAME[:TAG]",
+        })
     }
 
     /// Returns the name without its digest, or `None` if it has no tag.
@@ -82,6 +86,7 @@ impl FromStr for Reference {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let bad = |reason: String| Error::BadReference {
+            forms: "NAME[:TAG], REGISTRY/NAME[:TAG] or NAME@sha256:DIGEST",
             name: text.chars().take(300).collect(),
             reason,
         };
@@ -171,6 +176,13 @@ impl Ord for Reference {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_refusal_of_a_digest_advises_none() {
+        let name: Reference = format!("app@{}", Digest::of(b"")).parse().unwrap();
+        let text = name.check_new().unwrap_err().to_string();
+        assert!(text.ends_with("a digest; write NAME[:TAG]"), "{text}");
+    }
 
     #[test]
     fn names_have_a_full_and_a_short_form() {

@@ -24,7 +24,7 @@ pub(super) fn parse_names(object: &str, texts: &[String]) -> Result<BTreeSet<Ref
     for text in texts {
         match text.parse::<Reference>() {
             Ok(reference) => names.extend(reference.without_digest()),
-            Err(Error::BadReference { name, reason }) => {
+            Err(Error::BadReference { name, reason, .. }) => {
                 return Err(Error::invalid(object, Fault::BadName { name, reason }));
             }
             Err(error) => return Err(error),

@@ -66,6 +66,7 @@ impl Store {
             .tag()
             .filter(|_| name.digest().is_none())
             .ok_or_else(|| Error::BadReference {
+                forms: "REGISTRY/NAME[:TAG]",
                 name: name.familiar(),
                 reason: "a push needs a tag, not a digest".to_owned(),
             })?;

@@ -177,6 +177,7 @@ impl Index {
         if !is_hex(prefix) || prefix.is_empty() || prefix.len() > 64 {
             let reason = "an image id is up to 64 hex digits".to_owned();
             return Err(Error::BadReference {
+                forms: "NAME[:TAG] or an id",
                 name: written.chars().take(300).collect(),
                 reason,
             });

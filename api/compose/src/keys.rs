@@ -325,6 +325,16 @@ pub(super) const SERVICE_PAYLOAD: Keys = Keys::new(&["source", "target", "uid", 
 
 pub(super) const EXTERNAL: Keys = Keys::new(&["name"]);
 
+/// Extensions of Uncloud, each with its level and with the way to get the same effect here.
+#[rustfmt::skip]
+const UNCLOUD: [(Place, &str, &str); 5] = [
+    (Place::Top, "x-context", "choose the cluster with --context NAME"),
+    (Place::Service, "x-machines", "write node.hostname==NAME in deploy.placement.constraints, or a label for several nodes"),
+    (Place::Service, "x-ports", "write x-routes: [\"https://HOST -> PORT\"] for HTTP, and ports for TCP and UDP"),
+    (Place::Service, "x-caddy", "write x-routes, which has redirects, headers and authentication"),
+    (Place::Service, "x-pre_deploy", "make the command a service, and name it in depends_on with condition: service_completed_successfully"),
+];
+
 /// Handles a key that its section's reader doesn't know: ignores it with or without a notice, or refuses it. Extensions
 /// (`x-…`) and settings that are switched off are ignored.
 pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
@@ -342,6 +352,13 @@ pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
                     report.refuse_with(field, "unknown key", cure);
                 }
             }
+        }
+        // A mapping at the top level holds an anchor.
+        if let Some((place, _, cure)) = UNCLOUD.iter().find(|(_, known, _)| *known == key)
+            && *place == keys.place
+            && !(*place == Place::Top && field.is_map())
+        {
+            report.warn(field, format!("this key of Uncloud is ignored; {cure}"));
         }
         // At the top level, such a key holds an anchor.
         if keys.place != Place::Top && VOLUME_POLICIES.contains(&key) {

@@ -197,3 +197,22 @@ fn a_later_file_replaces_the_route_with_the_same_url() {
         ["http://a -> 1", "http://b -> 2"]
     );
 }
+
+#[test]
+fn keys_of_uncloud_get_a_notice_with_the_equivalent() {
+    for (text, equivalent) in [
+        (web("x-machines: [one]"), "deploy.placement.constraints"),
+        (web("x-ports: [example.com:80/https]"), "x-routes"),
+        (web("x-caddy: Caddyfile"), "x-routes"),
+        (web("x-pre_deploy: {command: migrate}"), "depends_on"),
+        (web("") + "x-context: prod", "--context"),
+    ] {
+        let (_, warnings) = taken(&text);
+        assert!(
+            matches!(&warnings[..], [one] if one.contains(equivalent)),
+            "{warnings:?}"
+        );
+    }
+    let anchors = web("") + "x-ports: &ports [80]\nx-context: &build {context: .}";
+    assert_eq!(taken(&anchors).1, [""; 0]);
+}

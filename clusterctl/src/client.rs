@@ -41,7 +41,7 @@ impl Client {
         .max_decoding_message_size(MESSAGE_LIMIT)
     }
 
-    /// Returns a client for uploads, which take long and show their own progress.
+    /// Returns a client for uploads and other calls that take long and show their own progress.
     pub fn uploads(&self) -> ControlClient<InterceptedService<NoticeChannel, StaleHeader>> {
         let channel = NoticeChannel {
             channel: self.channel.clone(),

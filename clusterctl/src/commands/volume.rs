@@ -244,7 +244,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 async fn remove(client: &Client, request: RemoveVolumeRequest, force: bool) -> Result<()> {
     let name = request.name.clone();
-    match client.control().remove_volume(request).await {
+    // The node waits until the last containers have released the volume, and then deletes its files.
+    let mut progress = crate::progress::Progress::start();
+    progress.show_on_terminal(&format!("removing volume {name}"));
+    let removed = client.uploads().remove_volume(request).await;
+    progress.finish();
+    match removed {
         Ok(reply) => output::line(&name).map(|()| bin::explain(&name, reply.get_ref())),
         Err(status) if force && status.code() == tonic::Code::NotFound => Ok(()),
         Err(status) => Err(status.into()),

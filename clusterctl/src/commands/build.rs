@@ -206,7 +206,11 @@ pub async fn send(
         .header("x-build-secrets", &secrets::header(&build.secrets)?)
         .header("x-registry-config", &crate::credentials::header_for_build())
         .tar_written(move |out| archive.write(out, tar::HeaderMode::Complete));
-    let results = request.send().await?.print_progress(is_quiet).await?;
+    let is_for_deploy = build.labels.contains_key(api::model::DEPLOY_BUILD_LABEL);
+    let results = match is_for_deploy && crate::screen::is_brief() {
+        true => request.send().await?.print_briefly().await?,
+        false => request.send().await?.print_progress(is_quiet).await?,
+    };
     let id = results.into_iter().find_map(|result| result.id);
     Ok(id.ok_or_else(|| crate::engine::Lost("the node ended the build without an image".into()))?)
 }

@@ -93,10 +93,20 @@ impl Response {
     /// # Errors
     /// The error that the stream reports.
     pub async fn print_progress(self, is_quiet: bool) -> Result<Vec<Outcome>> {
-        let (mut messages, mut printer, mut aux) =
-            (self.messages(), Printer::default(), Vec::new());
+        self.print_with((!is_quiet).then(Printer::default)).await
+    }
+
+    /// Does the same, without the steps of a build that succeed silently.
+    pub async fn print_briefly(self) -> Result<Vec<Outcome>> {
+        let mut printer = Printer::default();
+        printer.hide_silent_steps();
+        self.print_with(Some(printer)).await
+    }
+
+    async fn print_with(self, mut printer: Option<Printer>) -> Result<Vec<Outcome>> {
+        let (mut messages, mut aux) = (self.messages(), Vec::new());
         while let Some(message) = messages.next().await? {
-            if !is_quiet {
+            if let Some(printer) = &mut printer {
                 printer.print(&message);
             }
             aux.extend(message.aux);

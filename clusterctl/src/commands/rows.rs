@@ -6,6 +6,7 @@ use api::model::{
 };
 use api::proto;
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 #[derive(Serialize)]
 pub struct NodeRow {
@@ -193,7 +194,7 @@ impl ServiceRow {
 
 /// Returns ports with the addresses that their service gives them.
 pub fn ports_column(ports: &[PublishedPort], service: Option<&ServiceSpec>) -> String {
-    crate::output::join(ports.iter().map(|port| {
+    join_ports(ports.iter().map(|port| {
         let (published, protocol) = (port.published, port.protocol);
         let mut ingress = service.iter().flat_map(|spec| &spec.ingress_ports);
         let ingress = ingress.find(|p| (p.published, p.protocol) == (published, protocol));
@@ -203,6 +204,36 @@ pub fn ports_column(ports: &[PublishedPort], service: Option<&ServiceSpec>) -> S
         let (target, protocol, only) = (port.target, protocol.as_str(), only.unwrap_or_default());
         format!("{addr}:{published}->{target}/{protocol}{only}")
     }))
+}
+
+/// Joins ports such as `*:80->8080/tcp`. More than three consecutive ones become a range, as in `*:80-89->8080-8089/tcp`.
+pub fn join_ports(ports: impl IntoIterator<Item = String>) -> String {
+    fn parts(port: &str) -> Option<(&str, usize, usize, &str)> {
+        let (outer, inner) = port.split_once("->")?;
+        let ((addr, published), (target, rest)) = (outer.rsplit_once(':')?, inner.split_once('/')?);
+        Some((addr, published.parse().ok()?, target.parse().ok()?, rest))
+    }
+    let ports = Vec::from_iter(ports);
+    let all = BTreeSet::from_iter(ports.iter().filter_map(|port| parts(port)));
+    let (mut texts, mut covered) = (Vec::new(), BTreeSet::new());
+    for port in &ports {
+        let Some(first @ (addr, published, target, rest)) = parts(port) else {
+            texts.push(port.clone());
+            continue;
+        };
+        let run = (0..).map(|step| (addr, published + step, target + step, rest));
+        let run =
+            Vec::from_iter(run.take_while(|next| all.contains(next) && !covered.contains(next)));
+        if let [_, _, _, .., (_, last, last_target, _)] = run[..] {
+            texts.push(format!(
+                "{addr}:{published}-{last}->{target}-{last_target}/{rest}"
+            ));
+            covered.extend(run);
+        } else if covered.insert(first) {
+            texts.push(port.clone());
+        }
+    }
+    texts.join(", ")
 }
 
 #[derive(Serialize)]
@@ -251,4 +282,20 @@ pub fn clock_ahead(ms: i64) -> Option<i64> {
 /// If a row lacks a required field.
 pub fn convert_rows<P, T: TryFrom<P, Error = anyhow::Error>>(rows: Vec<P>) -> Result<Vec<T>> {
     rows.into_iter().map(T::try_from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::join_ports;
+
+    #[test]
+    fn consecutive_ports_become_a_range() {
+        let both = |port| ["tcp", "udp"].map(|protocol| format!("*:{port}->1{port}/{protocol}"));
+        assert_eq!(
+            join_ports((10..20).flat_map(both)),
+            "*:10-19->110-119/tcp, *:10-19->110-119/udp"
+        );
+        let few = "53/udp, *:80->80/tcp, *:81->81/tcp, *:82->82/tcp, *:83->80/tcp";
+        assert_eq!(join_ports(few.split(", ").map(Into::into)), few);
+    }
 }

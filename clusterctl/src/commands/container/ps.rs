@@ -209,7 +209,7 @@ fn print(rows: &[Row], args: &Args) -> Result<()> {
             image,
             ago(row.created_at, now),
             row.status.clone(),
-            output::join(&row.ports),
+            crate::commands::rows::join_ports(row.ports.clone()),
         ]
     })
 }

@@ -1,7 +1,8 @@
 //! Output on stdout: tables for people, JSON for programs.
 
+mod table;
+
 use anyhow::Result;
-use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 use std::io::{IsTerminal, Write};
 
@@ -41,25 +42,30 @@ pub fn list<T: Serialize>(
     header: &[&str],
     columns: impl Fn(&T) -> Vec<String>,
 ) -> Result<()> {
+    list_whole_if(false, format, rows, header, columns)
+}
+
+/// Does the same as [`list`]. With `is_whole`, the table may be wider than the terminal.
+pub fn list_whole_if<T: Serialize>(
+    is_whole: bool,
+    format: Format,
+    rows: &[T],
+    header: &[&str],
+    columns: impl Fn(&T) -> Vec<String>,
+) -> Result<()> {
     match format {
         Format::Json => json(&rows),
         Format::Table => {
             crate::screen::flush();
-            let mut table = Table::new();
-            table
-                .load_style(presets::NOTHING)
-                .set_content_arrangement(ContentArrangement::Disabled);
-            table.set_header(header.to_vec());
-            for row in rows {
-                table.add_row(columns(row));
-            }
-            for column in table.column_iter_mut() {
-                column.set_padding((0, 3));
-            }
-            let text: Vec<String> = table
-                .lines()
-                .map(|line| line.trim_end().to_owned())
-                .collect();
+            let is_fitted =
+                std::io::stdout().is_terminal() && !is_whole && !crate::screen::is_verbose();
+            let width = usize::try_from(crate::terminal::size().columns).ok();
+            let width = width.filter(|width| is_fitted && *width > 0);
+            let text = table::lines(
+                header,
+                rows.iter().map(columns),
+                width.unwrap_or(usize::MAX),
+            );
             Ok(writeln!(std::io::stdout().lock(), "{}", text.join("\n"))?)
         }
     }

@@ -20,7 +20,7 @@ volumes:
   files:
   db: {x-backup: {to: offsite, schedule: '@daily'}}";
 
-/// Returns the lines that stay on a terminal of this width. Only a command or a table may be wider.
+/// Returns the lines that stay on a terminal of this width. Only a command may be wider.
 fn screen(node: Shell<'_>, columns: usize, command: &str) -> Result<Vec<String>> {
     let script = format!(
         "NO_COLOR=1 TERM=xterm script -qec \"stty cols {columns} rows 24; {command}\" /dev/null </dev/null || true"
@@ -40,7 +40,7 @@ fn screen(node: Shell<'_>, columns: usize, command: &str) -> Result<Vec<String>>
             .map(stays)
             .filter(|it| !it.contains('\x1b')),
     );
-    let is_whole = |it: &String| it.starts_with("    ") || it.contains("   ");
+    let is_whole = |it: &String| it.starts_with("    ");
     ensure!(
         lines
             .iter()
@@ -119,6 +119,16 @@ fn releases(one: Shell<'_>) -> Result<()> {
         "c service ls --format json | jq -c 'map(.health)'",
         r#"["healthy","healthy","fault"]"#,
     )?;
+    for listing in [
+        "service ls",
+        "stack ps s",
+        "stack history s",
+        "node ls",
+        "route ls",
+        "ps -a",
+    ] {
+        screen(one, 80, &format!("clusterctl {listing}"))?;
+    }
     one.prints(last, "is back at release 4")
 }
 

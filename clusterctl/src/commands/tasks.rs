@@ -163,7 +163,7 @@ fn print(
             line(*earlier, row, ports, is_lost, full, now)
         })
         .collect();
-    output::list(Format::Table, &lines, &header, |line| {
+    output::list_whole_if(full, Format::Table, &lines, &header, |line| {
         line.0[..header.len()].to_vec()
     })
 }

@@ -200,7 +200,7 @@ fn print(rows: &[Row], args: &Args) -> Result<()> {
     }
     let now = jiff::Timestamp::now();
     let header = ["ID", "NAME", "NODE", "IMAGE", "CREATED", "STATUS", "PORTS"];
-    output::list(args.format.format, rows, &header, |row| {
+    output::list_whole_if(args.no_trunc, args.format.format, rows, &header, |row| {
         let image = row.image.split('@').next().unwrap_or_default().to_owned();
         vec![
             id(row),

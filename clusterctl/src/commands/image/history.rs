@@ -41,7 +41,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let steps: Vec<Step> = steps.collect();
     let now = jiff::Timestamp::now();
     let header = ["ID", "CREATED", "CREATED BY", "SIZE", "COMMENT"];
-    output::list(args.format.format, &steps, &header, |step| {
+    output::list_whole_if(args.no_trunc, args.format.format, &steps, &header, |step| {
         let mut command = step.created_by.replace(char::is_control, " ");
         if !args.no_trunc
             && let Some((end, _)) = command.char_indices().nth(COMMAND_CHARS)

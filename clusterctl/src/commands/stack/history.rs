@@ -159,7 +159,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             } else {
                 " before it changed any service"
             };
-            eprintln!("Release {number} has failed{when}: {reason}{back}");
+            crate::screen::remark(format!("Release {number} has failed{when}: {reason}{back}"));
         }
         Some(Row {
             number,

@@ -25,6 +25,8 @@ Examples:
   clusterctl deploy -c compose.yml shop
   clusterctl status
 
+In the folder of a Compose file, most commands take its stack, and `web` for its service STACK_web.
+
 With --stale, `exec` and commands that only read use the local manager's state, or on a worker that of any manager. \
 Other commands ignore the option.
 

@@ -43,6 +43,7 @@ mod one_off;
 mod operate;
 mod outage;
 mod packets;
+mod project_folder;
 mod recovery;
 mod refusals;
 mod released;

@@ -134,7 +134,15 @@ pub fn stack_name(input: &Input<'_>) -> Option<String> {
     }
     let names = input.files.iter().filter_map(|(name, bytes)| {
         let source = loader.decode(name.clone(), name, bytes)?;
-        let tree = loader.tree(&source, &variables)?;
+        let tree = loader.tree(&source, &variables).or_else(|| {
+            // A syntax error elsewhere in the file must not lead to another stack.
+            let line = source
+                .text
+                .lines()
+                .rfind(|line| line.starts_with("name:"))?;
+            let source = loader.decode(name.clone(), name, line.as_bytes())?;
+            loader.tree(&source, &variables)
+        })?;
         tree.get("name")?.node.scalar()
     });
     names.last()

@@ -50,10 +50,20 @@ pub struct Args {
     workdir: Option<String>,
     /// Name, id or id prefix of a container or task, or of a service with a running task
     #[arg(value_name = "CONTAINER|TASK|SERVICE")]
-    target: String,
+    pub target: String,
     /// Command and its arguments
     #[arg(required = true, value_name = "COMMAND", allow_hyphen_values = true)]
     command: Vec<String>,
+}
+
+impl Args {
+    /// Passes on the standard input and the terminal, unless an option decides that.
+    pub fn attach_by_default(&mut self) {
+        if !(self.detach || self.interactive || self.tty) {
+            self.interactive = true;
+            self.tty = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+        }
+    }
 }
 
 /// Number of signals after which the command is killed, as with `docker run`. The others are passed on.

@@ -1,5 +1,6 @@
 //! `clusterctl service logs` and `clusterctl stack logs`
 
+use super::folder::StackArg;
 use super::level;
 use super::reconnect::reconnect;
 use crate::client::Client;
@@ -33,7 +34,7 @@ pub struct Args {
     raw: bool,
     /// Name, id or id prefix of a service or task
     #[arg(value_name = "SERVICE|TASK")]
-    target: String,
+    pub target: String,
 }
 
 /// Fetch the logs of all services of a stack
@@ -50,9 +51,8 @@ pub struct StackArgs {
     /// Omit the task and node in front of each line
     #[arg(long)]
     raw: bool,
-    /// Name of the stack
-    #[arg(value_name = "STACK")]
-    stack: String,
+    #[command(flatten)]
+    stack: StackArg,
 }
 
 // Options that `logs`, `service logs` and `stack logs` share.
@@ -89,7 +89,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
     level::require(client, api::model::LEVEL_0_3, "logs of a stack").await?;
     let target = LogsRequest {
-        target: args.stack,
+        target: args.stack.name()?,
         is_stack: true,
         ..LogsRequest::default()
     };

@@ -18,6 +18,7 @@ pub mod doctor;
 pub mod events;
 pub mod exec;
 pub mod filter;
+mod folder;
 pub mod image;
 pub mod init;
 pub mod join;
@@ -97,7 +98,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
     let reach = reach(&cli.command);
     let target = || contexts::choose(cli.host.clone(), cli.context_name.as_deref(), reach);
     // These commands need no connection to clusterd.
-    let command = match cli.command {
+    let mut command = match cli.command {
         Command::Completions(args) => return completions::run(&args).map(|()| 0),
         Command::Logout(args) => return logout::run(&args).map(|()| 0),
         Command::Context(args) => return context::run(args).map(|()| 0),
@@ -119,6 +120,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
     };
     let target = target()?;
     let client = target.connect(cli.stale).await?;
+    folder::expand(&client, &mut command).await?;
     let changes_cluster = reach == Reach::Named && !matches!(command, Command::Unlock(_));
     match command {
         Command::Init(args) => init::run(&client, args).await?,

@@ -34,7 +34,7 @@ pub struct Args {
     format: FormatArg,
     /// Services to rebalance [default: all]
     #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
+    pub services: Vec<String>,
 }
 
 /// A move in `--format json`.

@@ -25,11 +25,11 @@ use api::proto::{
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Args {
     #[command(subcommand)]
-    command: Command,
+    pub command: Command,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub enum Command {
     Create(Box<change::Create>),
     Update(Box<change::Update>),
     Rollback(change::Rollback),

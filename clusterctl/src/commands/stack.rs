@@ -6,6 +6,7 @@ mod link;
 mod rollback;
 mod source;
 
+use super::folder::StackArg;
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
 use crate::client::Client;
@@ -49,9 +50,8 @@ Examples:
     Ps {
         #[command(flatten)]
         listing: tasks::ListArgs,
-        /// Name of the stack
-        #[arg(value_name = "STACK")]
-        stack: String,
+        #[command(flatten)]
+        stack: StackArg,
     },
     Logs(logs::StackArgs),
     History(history::Args),
@@ -67,9 +67,8 @@ Examples:
     Services {
         #[command(flatten)]
         format: FormatArg,
-        /// Name of the stack
-        #[arg(value_name = "STACK")]
-        stack: String,
+        #[command(flatten)]
+        stack: StackArg,
     },
     /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, and those without a name deleted
     #[command(
@@ -110,12 +109,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Deploy(args) => deploy::run(client, args).await,
         Command::Ls { format, quiet } => {
-            let reply = client
-                .control()
-                .list_stacks(ListStacksRequest {})
-                .await?
-                .into_inner();
-            let rows: Vec<StackRow> = convert_rows(reply.stacks)?;
+            let rows = fetch(client).await?;
             if quiet {
                 return rows
                     .iter()
@@ -135,6 +129,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             )
         }
         Command::Ps { listing, stack } => {
+            let stack = stack.name()?;
             check_exists(client, &stack).await?;
             let request = ListTasksRequest {
                 stack: Some(stack),
@@ -149,6 +144,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Link(args) => link::run(client, args).await,
         Command::Source(command) => source::run(client, command).await,
         Command::Services { format, stack } => {
+            let stack = stack.name()?;
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {
                 stack: Some(stack),
@@ -192,19 +188,16 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
 }
 
+/// Fetches all stacks.
+pub(super) async fn fetch(client: &Client) -> Result<Vec<StackRow>> {
+    let reply = client.control().list_stacks(ListStacksRequest {}).await?;
+    convert_rows(reply.into_inner().stacks)
+}
+
 /// Checks that a stack exists: otherwise its lists would be empty without an explanation.
 async fn check_exists(client: &Client, stack: &str) -> Result<()> {
-    let reply = client
-        .control()
-        .list_stacks(ListStacksRequest {})
-        .await?
-        .into_inner();
-    let names: Vec<&str> = reply
-        .stacks
-        .iter()
-        .filter_map(|row| row.stack.as_ref())
-        .map(|s| s.name.as_str())
-        .collect();
+    let rows = fetch(client).await?;
+    let names = Vec::from_iter(rows.iter().map(|row| row.stack.name.as_str()));
     match names.contains(&stack) {
         true => Ok(()),
         false if names.is_empty() => {

@@ -36,11 +36,11 @@ use rows::VolumeRow;
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Args {
     #[command(subcommand)]
-    command: Command,
+    pub command: Command,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub enum Command {
     /// List the named volumes of all nodes
     #[command(
         visible_alias = "list",

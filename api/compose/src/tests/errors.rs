@@ -280,3 +280,16 @@ fn the_number_of_reported_errors_is_limited() {
     assert_eq!(errors.len(), 201);
     assert_eq!(errors[200], "stack.yml: 301 more errors are not shown");
 }
+
+#[test]
+fn a_file_with_errors_keeps_its_name() {
+    for rest in [
+        "services: {web: [",
+        "services: {web: {image: '${UNSET:?}'}}",
+    ] {
+        let text = format!("name: shop$TWO # comment\n{rest}");
+        let mut unnamed = input(&[("a.yml", &text)]);
+        unnamed.stack = "";
+        assert_eq!(stack_name(&unnamed).unwrap(), "shop2");
+    }
+}

@@ -31,7 +31,7 @@ pub struct Args {
     #[command(flatten)]
     keys: KeysArg,
     /// Name, id or id prefix
-    container: String,
+    pub container: String,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<u8> {

@@ -32,9 +32,9 @@ pub struct Args {
     #[arg(short, long)]
     archive: bool,
     /// PATH or CONTAINER:PATH
-    source: String,
+    pub source: String,
     /// CONTAINER:PATH or PATH
-    destination: String,
+    pub destination: String,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
@@ -52,7 +52,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     copied.with_context(|| format!("can't copy {} to {}", args.source, args.destination))
 }
 
-fn in_container(text: &str) -> Option<(&str, &str)> {
+/// Splits `CONTAINER:PATH`. Returns `None` for a local path.
+pub fn in_container(text: &str) -> Option<(&str, &str)> {
     text.split_once(':')
         .filter(|(name, path)| !name.contains('/') && !path.is_empty())
 }

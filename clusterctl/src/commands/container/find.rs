@@ -198,6 +198,22 @@ impl NodeArg {
     }
 }
 
+/// Returns true if a container of this node has exactly this name.
+pub async fn is_on_this_node(client: &Client, name: &str) -> Result<bool> {
+    Ok(has_container(Node::get(client, None).await?, name).await)
+}
+
+/// Does the same for the other nodes that answer.
+pub async fn is_on_another_node(client: &Client, name: &str) -> Result<bool> {
+    let nodes = stream::iter(OtherNodes::get(client).await?.up);
+    let answers = nodes.map(|node| has_container(node, name));
+    Ok(answers.buffered(PARALLEL_MAX).any(std::future::ready).await)
+}
+
+async fn has_container(node: Node, name: &str) -> bool {
+    matches!(Container::on_node(node, name).await, Ok(Some(found)) if found.is_named_by(name))
+}
+
 fn has_code(error: &anyhow::Error, code: Code) -> bool {
     error
         .downcast_ref::<Status>()

@@ -20,7 +20,7 @@ pub struct Args {
     format: JsonArg,
     /// Names, ids or id prefixes
     #[arg(required = true, value_name = "CONTAINER")]
-    names: Vec<String>,
+    pub names: Vec<String>,
 }
 
 /// The node's reply, and the node.

@@ -13,12 +13,12 @@ use docker_types::ContainerOp;
 use futures_util::{StreamExt, stream};
 
 #[derive(Debug, clap::Args)]
-struct Targets {
+pub struct Targets {
     #[command(flatten)]
     node: NodeArg,
     /// Names, ids or id prefixes
     #[arg(required = true, value_name = "CONTAINER")]
-    names: Vec<String>,
+    pub names: Vec<String>,
 }
 
 impl Targets {
@@ -55,7 +55,7 @@ pub struct StartArgs {
     #[command(flatten)]
     keys: KeysArg,
     #[command(flatten)]
-    targets: Targets,
+    pub targets: Targets,
 }
 
 pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
@@ -90,7 +90,16 @@ pub struct StopArgs {
     #[arg(short, long)]
     signal: Option<String>,
     #[command(flatten)]
-    targets: Targets,
+    pub targets: Targets,
+}
+
+impl StopArgs {
+    /// Returns true unless a name is that of a task, or an option concerns single containers.
+    pub fn is_for_whole_services(&self) -> bool {
+        let Targets { node, names } = &self.targets;
+        let has_option = self.timeout.is_some() || self.signal.is_some() || node.node.is_some();
+        !has_option && !names.iter().any(|name| name.contains('.'))
+    }
 }
 
 /// Stops or restarts containers.
@@ -112,7 +121,7 @@ pub struct KillArgs {
     #[arg(short, long, default_value = "KILL")]
     signal: String,
     #[command(flatten)]
-    targets: Targets,
+    pub targets: Targets,
 }
 
 pub async fn kill(client: &Client, args: KillArgs) -> Result<()> {
@@ -135,7 +144,7 @@ pub struct RemoveArgs {
     #[arg(short, long)]
     volumes: bool,
     #[command(flatten)]
-    targets: Targets,
+    pub targets: Targets,
 }
 
 pub async fn remove(client: &Client, args: RemoveArgs) -> Result<()> {

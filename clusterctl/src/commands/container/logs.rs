@@ -21,7 +21,7 @@ pub struct Args {
     selection: Selection,
     /// Name, id or id prefix
     #[arg(value_name = "CONTAINER|TASK|SERVICE")]
-    target: String,
+    pub target: String,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {

@@ -18,6 +18,8 @@ mod streams;
 mod top;
 mod values;
 
+pub use cp::in_container;
+
 use crate::client::Client;
 use anyhow::Result;
 use docker_types::ContainerOp;

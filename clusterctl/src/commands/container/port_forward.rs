@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
     address: IpAddr,
     /// Name, id or id prefix
-    container: String,
+    pub container: String,
     /// Port of the container; `:PORT` chooses a free local port
     #[arg(required = true, value_name = "[LOCAL_PORT:]PORT", value_parser = parse_ports)]
     ports: Vec<(u16, u16)>,

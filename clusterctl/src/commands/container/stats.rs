@@ -40,7 +40,7 @@ pub struct Args {
     format: FormatArg,
     /// Names, ids or id prefixes [default: all that run; on a worker, those of this node]
     #[arg(value_name = "CONTAINER")]
-    names: Vec<String>,
+    pub names: Vec<String>,
 }
 
 #[derive(Serialize)]

@@ -16,7 +16,7 @@ pub struct Args {
     #[command(flatten)]
     format: FormatArg,
     /// Name, id or id prefix
-    container: String,
+    pub container: String,
     /// Options of the node's `ps` [default: -ef]
     #[arg(allow_hyphen_values = true)]
     ps_options: Vec<String>,

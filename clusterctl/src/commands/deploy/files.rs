@@ -109,8 +109,7 @@ impl FileArgs {
         });
         let is_chosen = name.is_none() && fallback.is_none();
         let named = name
-            .or_else(|| compose::stack_name(&input))
-            .or_else(|| name_of_folder(&folder))
+            .or_else(|| own_name(&input))
             .or(fallback.map(Into::into));
         let Some(name) = named else {
             bail!(
@@ -133,6 +132,32 @@ impl FileArgs {
             read,
         })
     }
+}
+
+/// Returns the stack that a plain `clusterctl deploy` would change here, even if its files have errors.
+pub fn stack_of_folder() -> Option<String> {
+    let here = std::env::current_dir().ok()?;
+    let mut input = Input {
+        stack: "",
+        files: Vec::new(),
+        env_files: Vec::new(),
+        profiles: Vec::new(),
+        env: &|name| std::env::var(name).ok(),
+        read_file: &payload::read_file,
+        base_dir: &here,
+    };
+    let paths = default_files(&input, &here, false).ok()?;
+    // Standard input belongs to the command.
+    let read = |path: &PathBuf| (path != Path::new("-")).then(|| read_file(&input, path).ok())?;
+    input.files = paths.iter().map(read).collect::<Option<_>>()?;
+    let folder = here.join(paths.first()?.parent()?);
+    input.base_dir = &folder;
+    own_name(&input).filter(|name| crate::names::check_stack(name).is_ok())
+}
+
+/// Returns the name that the files have without one in the command.
+fn own_name(input: &Input<'_>) -> Option<String> {
+    compose::stack_name(input).or_else(|| name_of_folder(input.base_dir))
 }
 
 /// Returns the stack name that Compose derives from a folder: in lower case, and without other characters than a name may have.

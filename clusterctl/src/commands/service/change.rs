@@ -102,7 +102,7 @@ pub struct Update {
     common: Common,
     /// Name, id or id prefix
     #[arg(value_name = "SERVICE")]
-    service: String,
+    pub service: String,
     #[command(flatten)]
     removals: Removals,
 }
@@ -135,7 +135,7 @@ pub struct Rollback {
     common: Common,
     /// Name, id or id prefix
     #[arg(value_name = "SERVICE")]
-    service: String,
+    pub service: String,
 }
 
 /// Replace all tasks of services, as their update settings say
@@ -148,7 +148,7 @@ pub struct Restart {
     common: Common,
     /// Names, ids or id prefixes
     #[arg(required = true, value_name = "SERVICE")]
-    services: Vec<String>,
+    pub services: Vec<String>,
 }
 
 pub async fn create(client: &Client, args: Create) -> Result<()> {

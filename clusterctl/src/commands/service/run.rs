@@ -31,7 +31,7 @@ pub struct Args {
     format: output::FormatArg,
     /// Name, id or id prefix
     #[arg(value_name = "SERVICE")]
-    service: String,
+    pub service: String,
     /// Command and its arguments, which replace the service's; the entrypoint stays
     #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["detach", "format"])]
     command: Vec<String>,

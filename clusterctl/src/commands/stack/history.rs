@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::commands::deploy::plan;
+use crate::commands::folder::StackArg;
 use crate::output::{self, FormatArg};
 use crate::time::ago;
 use anyhow::{Result, anyhow};
@@ -24,9 +25,8 @@ Examples:
 pub struct Args {
     #[command(flatten)]
     format: FormatArg,
-    /// Name of the stack
-    #[arg(value_name = "STACK")]
-    stack: String,
+    #[command(flatten)]
+    stack: StackArg,
 }
 
 /// Show what differs between two releases of a stack
@@ -42,9 +42,8 @@ pub struct DiffArgs {
     /// Show the values that come from variables and env files
     #[arg(long)]
     show_values: bool,
-    /// Name of the stack
-    #[arg(value_name = "STACK")]
-    stack: String,
+    #[command(flatten)]
+    stack: StackArg,
     /// Number of the first release [default: the one before the newest]
     from: Option<u32>,
     /// Number of the second release [default: the newest]
@@ -123,7 +122,8 @@ fn row<'a>(release: &'a ReleaseRow, before: Option<&ReleaseRow>) -> Row<'a> {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let (name, history) = (&args.stack, fetch(client, &args.stack).await?);
+    let name = &args.stack.name()?;
+    let history = fetch(client, name).await?;
     let releases = history.releases.iter().zip(1..);
     let rows = releases.map(|(release, next)| (release, history.releases.get(next)));
     let rows: Vec<Row<'_>> = rows.map(|(release, before)| row(release, before)).collect();
@@ -176,7 +176,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 pub async fn diff(client: &Client, args: DiffArgs) -> Result<()> {
     let request = CompareReleasesRequest {
-        stack: args.stack,
+        stack: args.stack.name()?,
         from: args.from,
         to: args.to,
         show_values: args.show_values,

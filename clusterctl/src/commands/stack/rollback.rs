@@ -3,6 +3,7 @@
 use super::history::explained;
 use crate::client::Client;
 use crate::commands::deploy::{self, notices::Notices, plan, report::Report};
+use crate::commands::folder::StackArg;
 use crate::commands::level;
 use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
@@ -30,8 +31,8 @@ pub struct Args {
     /// Also return the volumes to their backups from before the next release; asks first
     #[arg(long)]
     data: bool,
-    /// Don't ask before --data replaces the data
-    #[arg(short, long, requires = "data")]
+    /// Don't ask before --data replaces the data; needs the name of the stack
+    #[arg(short, long, requires = "data", requires = "stack")]
     yes: bool,
     /// Show what would change and how many tasks would restart, without rolling back
     #[arg(long)]
@@ -50,13 +51,12 @@ pub struct Args {
     detach: bool,
     #[command(flatten)]
     timeout: TimeoutArg,
-    /// Name of the stack
-    #[arg(value_name = "STACK")]
-    stack: String,
+    #[command(flatten)]
+    stack: StackArg,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let name = &args.stack;
+    let name = &args.stack.announced()?;
     let notices = Notices::of_stack(client, name).await;
     let mut request = RollbackStackRequest {
         with_data: args.data,

@@ -42,7 +42,7 @@ pub struct Args {
     format: FormatArg,
     /// Name, or the path of a folder that a service writes
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
 }
 
 /// A backup in `--format json`.

@@ -27,7 +27,7 @@ pub struct Args {
     snapshot: Option<String>,
     /// Name
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {

@@ -36,7 +36,7 @@ pub struct Args {
     node: Option<String>,
     /// Name
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {

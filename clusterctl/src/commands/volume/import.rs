@@ -29,7 +29,7 @@ pub struct Args {
     node: Option<String>,
     /// Name; a stack calls its volumes STACK_NAME
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
     /// Folder or tar archive on this machine, plain or with gzip; "-" for standard input
     #[arg(value_name = "SOURCE", default_value = "-")]
     source: PathBuf,

@@ -38,7 +38,7 @@ pub struct Args {
     format: FormatArg,
     /// Name
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
     /// Hostname, id or id prefix; `self` is this node
     #[arg(value_name = "NODE", required_unless_present = "cancel")]
     node: Option<String>,

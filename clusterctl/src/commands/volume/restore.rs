@@ -59,7 +59,7 @@ pub struct Args {
     format: FormatArg,
     /// Name, or the path of a folder
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub volume: String,
 }
 
 /// A restore in `--format json`.

@@ -28,7 +28,7 @@ pub struct Args {
     format: FormatArg,
     /// Name, or the path of a folder [default: all]
     #[arg(value_name = "VOLUME")]
-    volume: Option<String>,
+    pub volume: Option<String>,
 }
 
 /// A snapshot in `--format json`.

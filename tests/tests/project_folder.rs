@@ -1,0 +1,55 @@
+//! Commands in the folder of a Compose file: its stack, and short names.
+
+use crate::shell::{Shell, contains, in_lab};
+use anyhow::Result;
+
+const STACK: &str = "
+name: notes
+services:
+  web: {<<: *idle, deploy: {replicas: 2, update_config: {monitor: 100ms}}}
+  db: {<<: *idle, command: [sh, -c, 'echo ready; exec sleep 100000'], volumes: ['data:/data']}
+volumes:
+  data:";
+
+fn short_names(one: Shell<'_>) -> Result<()> {
+    one.ok("echo 'broken: [' >>compose.yml; mkdir below")?;
+    one.prints_soon("cd below; c logs db", "ready")?;
+    one.prints("c stack history; c stack ps", "notes_web.2")?;
+    one.prints("cd /; c stack ps || echo code $?", "code 2")?;
+    one.fails("COMPOSE_PROJECT_NAME=other c logs db", "db")?;
+    one.prints(
+        "echo order | c exec db tee /data/a >/dev/null; c cp db.1:/data/a web; cat web",
+        "order",
+    )?;
+    one.prints("c volume inspect data", "notes_data")?;
+    contains(
+        &one.ok("c restart web")?,
+        &["Stack name: notes", "notes_web"],
+    )?;
+    one.prints("c service ps web", r"\_ notes_web.2")?;
+    for deleting in ["service rm web", "volume rm data", "stop db"] {
+        one.fails(&format!("c {deleting}"), "takes no short names")?;
+    }
+    one.fails("c stack rollback --data --yes", "<STACK>")
+}
+
+fn own_names_come_first(one: Shell<'_>, two: Shell<'_>) -> Result<()> {
+    two.ok("c run --name db busybox:1 echo single")?;
+    one.prints("c logs db", "single")?;
+    one.ok(
+        "c service create -d --name web --replicas 0 busybox:1; c volume create --node node1 data",
+    )?;
+    one.ok("test $(c service inspect web | jq -r '.[].spec.name') = web")?;
+    one.ok("test $(c volume inspect data | jq -r '.[].name') = data")
+        .map(drop)
+}
+
+#[test]
+fn commands_find_the_stack_of_their_folder() {
+    in_lab(1, |[one, two]| {
+        one.write(STACK)?;
+        one.ok("c deploy")?;
+        short_names(one)?;
+        own_names_come_first(one, two)
+    });
+}

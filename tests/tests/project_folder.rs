@@ -49,6 +49,9 @@ fn commands_find_the_stack_of_their_folder() {
     in_lab(1, |[one, two]| {
         one.write(STACK)?;
         one.ok("c deploy")?;
+        one.fails("c deploy web", "second copy of stack notes")?;
+        one.ok("COMPOSE_PROJECT_NAME=web c deploy --plan web")?;
+        one.prints("c deploy --plan staging", "a new stack beside notes")?;
         short_names(one)?;
         own_names_come_first(one, two)
     });

@@ -124,7 +124,11 @@ pub async fn run(client: &Client, mut args: Args) -> Result<()> {
 
 async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Result<()> {
     let files::Stack {
-        name, read, builds, ..
+        name,
+        own_name,
+        read,
+        builds,
+        ..
     } = args.files.read(args.stack, None, checkout)?;
     let (mut spec, warnings) = match read {
         Ok(read) => read,
@@ -141,6 +145,9 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         }
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
+    if let Some(own) = own_name.filter(|own| *own != name && checkout.is_none()) {
+        check_second_copy(client, &spec, &own).await?;
+    }
     let mut notices = match args.plan {
         true => Notices::default(),
         false => Notices::of_stack(client, &name).await,
@@ -239,6 +246,39 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         &done,
         format!("Stack {name} is deployed: all tasks {verb}."),
     )
+}
+
+/// Catches a service's name in the place of the stack's, as in `docker compose up worker`. `own` is the files' own stack.
+async fn check_second_copy(client: &Client, spec: &api::model::StackSpec, own: &str) -> Result<()> {
+    let (name, stacks) = (&spec.name, super::stack::fetch(client).await?);
+    let exists = |name: &str| stacks.iter().any(|row| row.stack.name == name);
+    let is_service =
+        spec.services.contains_key(&format!("{name}_{name}")) && spec.services.len() > 1;
+    if exists(name) || !(is_service || exists(own)) {
+        return Ok(());
+    }
+    let rows = super::service::fetch(client, ListServicesRequest::default()).await?;
+    let mut twins = Vec::from_iter(rows.iter().filter_map(|row| {
+        let stack = row.service.spec.stack.as_deref()?;
+        let suffix = row.service.spec.name.strip_prefix(stack)?;
+        spec.services
+            .contains_key(&format!("{name}{suffix}"))
+            .then_some(stack)
+    }));
+    twins.retain(|stack| is_service || *stack == own);
+    if is_service && twins.contains(&own) {
+        bail!(message!(
+            "{name} is a service, but deploy takes the name of a stack; this would start a second copy of stack {own} on empty volumes";
+            "leave the name out to update stack {own}, whose unchanged services keep running";
+            "for a second copy, set COMPOSE_PROJECT_NAME={name}"
+        ));
+    }
+    if let Some(other) = twins.first() {
+        screen::remark(format!(
+            "{name} is a new stack beside {other}, with all services of the file and its own volumes."
+        ));
+    }
+    Ok(())
 }
 
 /// Waits for the result of a stack's release. If nothing has changed, waits until its services work.

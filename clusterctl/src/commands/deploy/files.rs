@@ -43,6 +43,8 @@ pub struct FileArgs {
 /// Result of reading the Compose files of a stack.
 pub struct Stack {
     pub name: String,
+    /// Name that the stack would have without one in the command.
+    pub own_name: Option<String>,
     /// The files, as the user named them.
     pub files: Vec<PathBuf>,
     /// Images to build before the deploy.
@@ -108,9 +110,8 @@ impl FileArgs {
                 .collect()
         });
         let is_chosen = name.is_none() && fallback.is_none();
-        let named = name
-            .or_else(|| own_name(&input))
-            .or(fallback.map(Into::into));
+        let own_name = own_name(&input);
+        let named = name.or(own_name.clone()).or(fallback.map(Into::into));
         let Some(name) = named else {
             bail!(
                 "the stack has no name, and its folder's can't be one: add a name to the command, or add name: NAME to the Compose file"
@@ -127,6 +128,7 @@ impl FileArgs {
         };
         Ok(Stack {
             name,
+            own_name,
             files: paths,
             builds,
             read,

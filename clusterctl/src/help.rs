@@ -1,7 +1,11 @@
 //! The main help text, which lists the commands in groups. clap has headings only for options.
 
+mod hints;
+
 use crate::cli::Cli;
+use crate::commands::deploy::files::stack_of_folder;
 use clap::{Command, CommandFactory, Parser};
+use std::io::IsTerminal;
 
 /// The start of each heading, and the names of its commands.
 const GROUPS: [(&str, &str); 9] = [
@@ -28,8 +32,21 @@ const GROUPS: [(&str, &str); 9] = [
 /// Parses the command line, or prints help or an error and exits.
 pub fn parse() -> Cli {
     // Rendering the groups takes time, so a valid command line skips it.
-    Cli::try_parse()
-        .unwrap_or_else(|error| grouped().try_get_matches().err().unwrap_or(error).exit())
+    Cli::try_parse().unwrap_or_else(|error| {
+        let words = std::env::args_os()
+            .skip(1)
+            .map(|word| word.to_string_lossy().into_owned());
+        if error.use_stderr()
+            && let Some(lines) = hints::lines(words.collect(), stack_of_folder())
+        {
+            crate::screen::print(crate::screen::render(
+                &lines,
+                std::io::stderr().is_terminal(),
+            ));
+            std::process::exit(error.exit_code());
+        }
+        grouped().try_get_matches().err().unwrap_or(error).exit()
+    })
 }
 
 /// Returns the definition with the command `help`, which clap adds.

@@ -29,6 +29,14 @@ pub fn check_stack(name: &str) -> Result<()> {
     }
 }
 
+/// Refuses the name of a Compose file in the place of a stack's.
+pub fn not_a_file(name: &str) -> Result<String> {
+    match name.rsplit_once('.') {
+        Some((_, "yml" | "yaml")) => bail!("name a Compose file with -c"),
+        _ => Ok(name.to_owned()),
+    }
+}
+
 /// Parses a label from the command line: `KEY=VALUE`.
 ///
 /// # Errors

@@ -82,7 +82,7 @@ pub struct Args {
     #[command(flatten)]
     timeout: wait::TimeoutArg,
     /// Name of the stack [default: the name in the Compose file, or that of its folder]
-    #[arg(value_name = "STACK")]
+    #[arg(value_name = "STACK", value_parser = crate::names::not_a_file)]
     stack: Option<String>,
 }
 

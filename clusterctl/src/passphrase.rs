@@ -36,6 +36,11 @@ impl PassphraseArgs {
         }
     }
 
+    /// Returns true if a file or the environment has the passphrase. Reads no file, which may be a pipe.
+    pub fn is_configured(&self) -> bool {
+        self.passphrase_file.is_some() || std::env::var_os(VARIABLE).is_some()
+    }
+
     /// Returns the passphrase from the file or the environment.
     ///
     /// # Errors

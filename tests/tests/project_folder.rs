@@ -52,6 +52,8 @@ fn commands_find_the_stack_of_their_folder() {
         one.fails("c deploy web", "second copy of stack notes")?;
         one.ok("COMPOSE_PROJECT_NAME=web c deploy --plan web")?;
         one.prints("c deploy --plan staging", "a new stack beside notes")?;
+        one.fails("c backup notes_data", "clusterctl volume backup notes_data")?;
+        one.fails("c restore data", "clusterctl volume restore notes_data")?;
         short_names(one)?;
         own_names_come_first(one, two)
     });

@@ -186,3 +186,11 @@ async fn is_short_service(client: &Client, stack: &str, name: &str) -> Result<bo
     let owner = find(&format!("{stack}_{name}")).and_then(|spec| spec.stack.as_deref());
     Ok(owner == Some(stack) && find(name).is_none())
 }
+
+/// Returns the volume that a user may have meant by the name of a file.
+pub async fn volume_like(client: &Client, file: &std::path::Path) -> Option<String> {
+    let name = file.to_str().filter(|name| !name.contains(['/', '.']))?;
+    let full = stack_of_folder().map(|stack| format!("{stack}_{name}"));
+    let names = full.into_iter().chain([name.to_owned()]).collect();
+    Some(volume::fetch(client, names).await.ok()?.0.pop()?.name)
+}

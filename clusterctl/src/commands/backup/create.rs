@@ -137,6 +137,16 @@ pub async fn run(client: &Client, args: CreateArgs) -> Result<()> {
     if target.exists() && !args.force {
         refuse_existing(&target)?;
     }
+    if let Some(volume) = crate::commands::folder::volume_like(client, &target).await {
+        let hint = message!(
+            "this command saves the cluster's state, not the volume {volume}";
+            "for a file of that name, write ./{}", target.display();
+            "back up the volume with {command}" => volume_backup(&volume)
+        );
+        // A script has a passphrase, and keeps its file.
+        anyhow::ensure!(args.generate_key || args.passphrase.is_configured(), hint);
+        crate::screen::warn(hint);
+    }
     let passphrase = match args.generate_key {
         true => passphrase::generate(),
         false => args.passphrase.read(true)?,

@@ -87,6 +87,14 @@ pub async fn run(client: &Client, mut args: Args) -> Result<()> {
         return data::restore(client, args.start_empty).await;
     };
     let file = std::fs::read(&path);
+    if file.is_err()
+        && let Some(volume) = super::folder::volume_like(client, &path).await
+    {
+        anyhow::bail!(api::message!(
+            "this command restores the cluster's state from a file, not the volume {volume}";
+            "restore the volume with {command}" => volume_restore(None, &volume)
+        ));
+    }
     let path = path.display();
     let file = file.with_context(|| format!("can't read {path}"))?;
     // Check the file before prompting for a passphrase.

@@ -109,6 +109,9 @@ pub(super) const ROUTE: Keys = Keys::new(&[
     "health_path",
 ]);
 
+/// Keys that limit the clients of a port or a route.
+pub(super) const CLIENT_LIMITS: [&str; 4] = ["x-allow", "allow", "basic_auth", "forward_auth"];
+
 pub(super) const FORWARD_AUTH: Keys = Keys::new(&["url", "headers"]);
 
 pub(super) const RATE_LIMIT: Keys = Keys::new(&["rate", "burst"]);
@@ -340,6 +343,7 @@ const UNCLOUD: [(Place, &str, &str); 5] = [
 pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     let key = field.key;
     if key.starts_with("x-") {
+        refuse_limit(report, field, keys);
         // Ignoring these, like other extensions, would leave the service without its routes.
         if ["x-route", "x-routes"].contains(&key.to_ascii_lowercase().as_str()) {
             match keys.place {
@@ -383,6 +387,29 @@ pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     match elsewhere(field, keys).or_else(|| nearest(key, &known)) {
         Some(near) => report.refuse_with(field, "unknown key", format!("did you mean {near}?")),
         None => report.refuse(field, "unknown key"),
+    }
+}
+
+/// Refuses an extension that resembles a limit of clients. Ignoring it would admit everyone.
+fn refuse_limit(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
+    #[rustfmt::skip]
+    const WORDS: [&str; 9] = ["allow", "allowed", "allowlist", "whitelist", "deny", "auth", "basicauth", "forwardauth", "ratelimit"];
+    let is_limit = |word: &str| {
+        let slips = |known: &str| strsim::osa_distance(word, known);
+        WORDS.iter().any(|known| slips(known) <= known.len() / 5)
+    };
+    let key = field.key.trim_start_matches("x-").to_ascii_lowercase();
+    // Other tools have keys such as `x-allow-restart` in a service, and none in a port or a route.
+    let is_strict = [PORT.honoured, ROUTE.honoured].contains(&keys.honoured);
+    let has_limit = key.contains("allow") || key.split(['-', '_']).any(is_limit);
+    if keys.place != Place::Top
+        && (is_limit(&key.replace(['-', '_'], "")) || (is_strict && has_limit))
+    {
+        let cure = match nearest(&key, keys.honoured).filter(|_| is_strict) {
+            Some(near) => format!("did you mean {near}?"),
+            None => "write x-allow in an item of ports, or allow, basic_auth or forward_auth in an item of x-routes".into(),
+        };
+        report.refuse_with(field, "unknown key", cure);
     }
 }
 

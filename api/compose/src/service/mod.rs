@@ -132,11 +132,6 @@ pub(super) fn read<'n>(
                 .scale(key.number(report, 0, u32::MAX).unwrap_or(1)),
             "deploy" => deploy::read(report, key, field, &mut spec),
             // Ignoring it, like other extensions, would run the job without end.
-            "x-allow" => report.refuse_with(
-                key,
-                "unknown key",
-                "write x-allow in an item of ports, beside target",
-            ),
             "x-schedule" => {
                 report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
             }

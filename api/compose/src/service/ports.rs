@@ -164,12 +164,6 @@ fn long(report: &mut Report<'_>, item: &Field<'_>, allow: &mut Vec<String>) -> R
             *allow = super::routes::subnets(&key, report);
             if key.key != "x-allow" {
                 report.refuse_with(&key, "unknown key", "did you mean x-allow?");
-            } else if allow.is_empty() && !key.is_list() {
-                report.refuse_with(
-                    &key,
-                    "it has no address",
-                    "add one, or remove x-allow to admit all clients",
-                );
             }
             continue;
         }

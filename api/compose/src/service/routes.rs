@@ -57,7 +57,8 @@ fn short(item: &Field<'_>, report: &mut Report<'_>) -> Option<Route> {
 
 fn long(scope: &Scope<'_, '_>, item: &Field<'_>, report: &mut Report<'_>) -> Option<Route> {
     let mut fields = item.fields(report, "a mapping")?;
-    fields.retain(|key| !ROUTE.is_unset(key));
+    // A limit without a value is an error, because it would admit everyone.
+    fields.retain(|key| !ROUTE.is_unset(key) || keys::CLIENT_LIMITS.contains(&key.key));
     let find = |name: &str| fields.iter().find(|key| key.key == name);
     let place = match find("url") {
         Some(key) => key.text(report, URL).and_then(|text| {
@@ -164,13 +165,14 @@ fn redirect(field: &Field<'_>, report: &mut Report<'_>) -> Option<RouteRedirect>
 }
 
 pub(super) fn subnets(field: &Field<'_>, report: &mut Report<'_>) -> Vec<String> {
-    if field.is_list() && field.is_off() {
+    if field.is_off() {
         // In the model, an empty list allows all.
         let cure = format!(
             "add an address, or remove {} to admit all clients",
             field.key
         );
         report.refuse_with(field, "an empty list admits no client", cure);
+        return Vec::new();
     }
     let mut subnets = Vec::new();
     for (item, text) in field.strings(report, "an address or a subnet") {

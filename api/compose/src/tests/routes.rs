@@ -216,3 +216,40 @@ fn keys_of_uncloud_get_a_notice_with_the_equivalent() {
     let anchors = web("") + "x-ports: &ports [80]\nx-context: &build {context: .}";
     assert_eq!(taken(&anchors).1, [""; 0]);
 }
+
+#[test]
+fn a_misspelled_misplaced_or_empty_limit_is_an_error() {
+    let route = |key: &str| format!("x-routes: [{{url: 'https://a.test', port: 1, {key}}}]");
+    let port = |key: &str| format!("ports: [{{target: 1, {key}}}]");
+    for key in [
+        "x-allow",
+        "x-alow",
+        "x-Allowed_IPs",
+        "x-basic-auth",
+        "x-forward_auth",
+        "x-ip-whitelist",
+    ] {
+        refused(&web(&route(&format!("{key}: 10.0.0.1"))));
+    }
+    for lines in [
+        route("allow: null"),
+        route("allow: '${NONE:-}'"),
+        route("basic_auth: null"),
+        route("forward_auth: null"),
+        port("x-allow: null"),
+        port("x-allow: '${NONE:-}'"),
+        port("x-whitelist: 10.0.0.1"),
+        "x-allow: 10.0.0.1".into(),
+        "x-basic_auth: users".into(),
+        "deploy: {x-allow: 10.0.0.1}".into(),
+    ] {
+        refused(&web(&lines));
+    }
+    for lines in [
+        route("x-author: me"),
+        port("x-allow: '10.0.0.${TWO}'"),
+        "x-allow-restart: true".into(),
+    ] {
+        taken(&web(&lines));
+    }
+}

@@ -4,6 +4,7 @@
 //! Each value keeps its position, so errors name the file that it comes from.
 
 use super::field::Report;
+use super::keys::CLIENT_LIMITS;
 use super::merge_keys::{self as key, KeyOf};
 use api::yaml::Position;
 use api::yaml::{Entry, Merge, Node, Value, show_key};
@@ -280,11 +281,46 @@ fn items(earlier: Node, later: Node, key: KeyOf) -> Node {
     for item in list(later) {
         let same = key(&item).and_then(|key| known.get(&key));
         match same.and_then(|i| all.get_mut(*i)) {
-            Some(old) => *old = item,
+            Some(old) => *old = with_limits(old, item),
             None => all.push(item),
         }
     }
     Node::new(at, Value::List(all))
+}
+
+/// Returns a port or a route with the limits of the one that it replaces, unless it has its own or `!override`.
+fn with_limits(earlier: &Node, later: Node) -> Node {
+    let Value::Map(old) = &earlier.value else {
+        return later;
+    };
+    let is_kept = |entry: &&Entry| {
+        CLIENT_LIMITS.contains(&entry.key.as_str()) && later.get(&entry.key).is_none()
+    };
+    let kept = Vec::from_iter(old.iter().filter(is_kept).cloned());
+    let at = later.at;
+    let entry = |key: &str, text: &str| Entry {
+        key: key.into(),
+        at,
+        node: Node::text(at, text.trim()),
+    };
+    let entries = match (
+        &later.value,
+        later.value.text().and_then(|text| text.split_once("->")),
+    ) {
+        _ if kept.is_empty() || later.merge != Merge::Rules => return later,
+        (Value::Map(own), _) => [own.clone(), kept].concat(),
+        (_, Some((url, to))) => {
+            let key = if to.contains("://") {
+                "redirect"
+            } else {
+                "port"
+            };
+            [vec![entry("url", url), entry(key, to)], kept].concat()
+        }
+        // A port in the short form can differ only in its mode.
+        _ => Vec::from_iter(old.iter().filter(|entry| entry.key != "mode").cloned()),
+    };
+    Node::new(at, Value::Map(entries))
 }
 
 /// Returns `extra_hosts` as a list of `NAME=ADDRESS`.

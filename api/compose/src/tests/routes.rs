@@ -253,3 +253,33 @@ fn a_misspelled_misplaced_or_empty_limit_is_an_error() {
         taken(&web(&lines));
     }
 }
+
+#[test]
+fn a_later_file_keeps_the_limits_of_a_port_or_route_unless_it_resets_them() {
+    let first = web(
+        "ports: [{target: 1, published: 2, x-allow: 10.0.0.1}]\nx-routes: [{url: 'http://a', port: 1, allow: 10.0.0.1}]",
+    );
+    for (port, route, limits) in [
+        ("'2:1'", "'http://a -> 3'", 1),
+        (
+            "{target: 1, published: 2, mode: host}",
+            "{url: 'http://a', port: 3}",
+            1,
+        ),
+        (
+            "{target: 1, published: 2, x-allow: !reset null}",
+            "!override {url: 'http://a', port: 3}",
+            0,
+        ),
+    ] {
+        let second = web(&format!("ports: [{port}]\nx-routes: [{route}]"));
+        let (stack, _) = shown(input(&[("a.yml", &first), ("b.yml", &second)])).unwrap();
+        let spec = &stack.services["shop_web"].spec;
+        let found = (
+            spec.port_access.len(),
+            spec.routes[0].allow.len(),
+            spec.routes[0].port,
+        );
+        assert_eq!(found, (limits, limits, 3), "{second}");
+    }
+}

@@ -110,6 +110,22 @@ pub(super) fn dump_cure(id: &str, name: &str) -> Message {
     advice!("pipe {command} into the client of an empty database" => volume_dump(None, &id, &name))
 }
 
+/// Warns of the last snapshot with files of the same copy, if it is later than a dump.
+pub(super) fn later_files(
+    dump: &VolumeSnapshot,
+    files: &[VolumeSnapshot],
+    name: &str,
+) -> Option<Message> {
+    let copy_in = |snapshot| part(snapshot, name).map(|part| &part.copy);
+    let later = files
+        .iter()
+        .rfind(|other| other.at > dump.at && copy_in(other) == copy_in(dump))?;
+    Some(warning!(
+        "{} is later than this dump, and has the files of {}", title(later), data_title(name);
+        "to restore those: {command}" => volume_restore_only(&short_snapshot(&later.id), &name)
+    ))
+}
+
 /// Returns a dump, after a message with its title.
 pub async fn read_dump(
     control: &Control,
@@ -121,8 +137,9 @@ pub async fn read_dump(
         check_release(state, repository.node.unwrap_or(control.local.id)).map(|()| repository)
     };
     let repository = control.read(chosen).await??;
-    let mut dumps = read(control, &repository, name).await?;
-    dumps.retain(|it| part(it, name).is_some_and(|part| part.is_dump));
+    let all = read(control, &repository, name).await?.into_iter();
+    let (dumps, files): (Vec<_>, Vec<_>) =
+        all.partition(|it| part(it, name).is_some_and(|part| part.is_dump));
     if dumps.is_empty() {
         return Err(refusal(
             Code::NotFound,
@@ -133,6 +150,11 @@ pub async fn read_dump(
         ));
     }
     let snapshot = restore_plan::settled(control, &request, &dumps)?;
+    if matches!(request.snapshot.as_str(), "" | "latest") {
+        control
+            .remarks()
+            .extend(later_files(snapshot, &files, name));
+    }
     let mut session = Session::nearest(control, &repository).await?;
     let wanted = ReadDumpRequest {
         access: session.access.take(),

@@ -518,3 +518,16 @@ fn no_cure_names_a_restored_snapshot_that_was_pruned() {
     apply(&mut state, ops);
     assert!(cure(&state).contains("volume forget data"));
 }
+
+#[test]
+fn a_dump_names_a_later_snapshot_with_files() {
+    let taken = |id: &str, at| api::proto::VolumeSnapshot {
+        id: id.into(),
+        at,
+        ..Default::default()
+    };
+    let warning =
+        |at| super::snapshots::later_files(&taken("aaaaaaaa", at), &[taken("bbbbbbbb", 2)], "db");
+    assert!(warning(1).unwrap().contains("snapshot bbbbbbbb"));
+    assert_eq!(warning(3), None);
+}

@@ -5,7 +5,7 @@ use crate::wire::received_auth;
 use api::model::Timestamp;
 use api::proto::{
     DescribeImageRequest, FindImagesReply, FindImagesRequest, ImageDocuments, LayerChunk,
-    PinnedImage, ReadLayerRequest, ResolveImageRequest, images_server::Images,
+    PinnedImage, ReadLayerRequest, ResolveImageRequest, StringList, images_server::Images,
 };
 use images::{Digest, Reference, Store, TagOrigin};
 use std::io::{self, Read};
@@ -54,6 +54,7 @@ impl Images for ImageService {
             .await
             .map_err(failed)?;
         Ok(Response::new(PinnedImage {
+            volumes: image.volumes().map(|values| StringList { values }),
             id: image.id.to_string(),
             digest: Some(image.digest.to_string()),
             architecture: image.platform.architecture,
@@ -134,6 +135,9 @@ fn find(store: &Store, name: &str) -> Option<PinnedImage> {
         digest: digest.map(String::from),
         architecture: image.config.platform.architecture,
         tagged_ms: origin.at_ms,
+        volumes: Some(StringList {
+            values: image.config.volumes,
+        }),
     })
 }
 

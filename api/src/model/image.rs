@@ -15,6 +15,9 @@ pub struct PinnedImage {
     pub architecture: String,
     /// Time at which the image got the tag, in milliseconds since 1970. 0 if unknown.
     pub tagged_ms: u64,
+    /// Paths that the image declares with `VOLUME`; absent if unknown. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Vec<String>>,
 }
 
 impl PinnedImage {

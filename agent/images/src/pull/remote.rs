@@ -30,6 +30,19 @@ pub struct RemoteImage {
     pub(super) limits: Limits,
 }
 
+impl RemoteImage {
+    /// Returns the folders that the image declares as volumes, or `None` if its config is invalid.
+    #[must_use]
+    pub fn volumes(&self) -> Option<Vec<String>> {
+        let config: serde_json::Value = serde_json::from_slice(&self.config).ok()?;
+        let declared = config["config"]["Volumes"]
+            .as_object()
+            .into_iter()
+            .flatten();
+        Some(declared.map(|(path, _)| path.clone()).collect())
+    }
+}
+
 /// Meaning of a name in a registry, for all platforms.
 pub struct RemoteName {
     /// Manifest or index that the name refers to.

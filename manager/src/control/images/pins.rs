@@ -4,12 +4,16 @@ use super::inventory::Inventory;
 use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_after, tagged_at};
 use crate::control::powers::Powers;
 use api::model::{
-    ContainerSpec, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec, StackSpec, Timestamp,
-    registry_of,
+    ContainerSpec, LEVEL_0_5, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec, StackSpec,
+    Timestamp, registry_of,
 };
 use api::state::State;
+use scheduler::volumes::protection::may_have_data;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Limit for the stored paths of an image's volumes together.
+const VOLUMES_BYTES_MAX: usize = 4_096;
 
 /// Meanings of the tags of a deploy.
 #[derive(Default)]
@@ -118,6 +122,11 @@ impl Pins {
         if container.image.contains('@') {
             // Nodes believe workers about the image of a digest, so a task with power gets the id from the registry.
             let stored = with_same_image(state, spec);
+            // The guard needs the volumes of a new image.
+            let service = state.service_by_name(&spec.name);
+            if stored.is_none() && service.is_some_and(|service| may_have_data(state, service)) {
+                return true;
+            }
             let has_workers = state.nodes().values().any(|n| n.cert.role == Role::Worker);
             return has_workers
                 && are_workers_trusted(state)
@@ -141,7 +150,14 @@ impl Pins {
     /// Sets the build and the credentials of a requested service.
     pub fn apply(&self, state: &State, spec: &mut ServiceSpec) {
         spec.registry_auth = credentials(state, spec);
-        spec.template.container.pinned_image = self.build(state, spec);
+        let fits = |paths: &Vec<String>| {
+            state.level() >= LEVEL_0_5
+                && paths.iter().map(|path| path.len() + 1).sum::<usize>() <= VOLUMES_BYTES_MAX
+        };
+        spec.template.container.pinned_image = self.build(state, spec).map(|image| PinnedImage {
+            volumes: image.volumes.filter(fits),
+            ..image
+        });
     }
 
     /// Returns the build of a requested service.

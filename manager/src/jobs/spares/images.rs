@@ -150,6 +150,7 @@ mod tests {
 
     fn image(architecture: &str) -> PinnedImage {
         PinnedImage {
+            volumes: None,
             id: format!("for-{architecture}"),
             digest: Some("index".into()),
             architecture: architecture.into(),

@@ -20,6 +20,7 @@
 pub mod allocate;
 mod batch;
 mod companions;
+pub mod exposure;
 pub mod forecast;
 mod members;
 mod orchestrate;

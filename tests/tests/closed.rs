@@ -110,7 +110,7 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
         one.fails("c deploy s", "did you mean x-allow?")?;
         contains(
             &one.deploy(&file("name: db"))?,
-            &["opens port 7001, which had x-allow, to everyone"],
+            &["port 7001/tcp loses its x-allow"],
         )?;
         urls.iter()
             .try_for_each(|(url, stranger)| stranger.prints_soon(&probe(url), "open"))

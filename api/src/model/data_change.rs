@@ -21,6 +21,21 @@ pub struct DataChange {
     pub path: String,
     /// Description for users.
     pub text: String,
+    /// Former limits of a port or a route that was opened.
+    pub limits: Option<ClientLimits>,
+}
+
+/// Conditions that the clients of a published port or a route have to meet.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct ClientLimits {
+    /// Subnets of the clients; empty for all.
+    pub allow: Vec<String>,
+    /// A password is required.
+    pub basic_auth: bool,
+    /// Another service checks each request.
+    pub forward_auth: bool,
+    /// The only address that accepts a port; empty for all.
+    pub host_ip: String,
 }
 
 /// Type of a [`DataChange`].
@@ -40,6 +55,20 @@ pub enum DataChangeKind {
     NoStandby,
     /// The services of the data can no longer continue on a standby, or not by themselves.
     NoFailover,
+    /// A port or a route admits more clients. `data` is a text such as `port 80/tcp`, or the URL.
+    Opened,
+}
+
+impl DataChangeKind {
+    /// Returns the feature level that a record of this kind needs.
+    #[must_use]
+    pub fn level(self) -> u32 {
+        if self <= Self::NoFailover {
+            super::LEVEL_0_4
+        } else {
+            super::LEVEL_0_5
+        }
+    }
 }
 
 impl DataChange {

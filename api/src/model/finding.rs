@@ -413,6 +413,8 @@ pub enum FindingKind {
     OneNode,
     /// A change has given a service other data, or has ended a backup or a standby copy.
     DataChange,
+    /// A change has opened a port or a route to more clients.
+    Opened,
     /// A backup has failed or is overdue, or would be lost with its volume.
     Backup,
     /// A route is not served, or not by all nodes, or its requests keep failing.
@@ -493,6 +495,7 @@ impl FindingKind {
             Self::RouteOverlap => "route_overlap",
             Self::UnprotectedData => "unprotected_data",
             Self::DataChange => "data_change",
+            Self::Opened => "opened",
             Self::Backup => "backup",
             Self::Route => "route",
             Self::Certificate => "certificate",

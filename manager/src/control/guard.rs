@@ -1,17 +1,21 @@
-//! The guard of all changes by users and commits: judges a transaction by its effect on the data of services. Pure.
+//! The guard of all changes by users and commits: judges a transaction by its effect on the data of services, and on the
+//! clients that reach them. Pure.
 //!
 //! It makes a change harmless where it can: services that fail over become exclusive, and a policy stays with its volume.
 //! Other effects are returned for the user, and recorded, so that each is a finding while it lasts.
 
+mod reach;
+
 use super::validate;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, Message, MountSource, RecordContent,
-    RecordKind, Release, Service, ServiceId, StackSpec, Timestamp,
+    DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, Message, MountSource, Service,
+    ServiceId, StackSpec, Timestamp,
 };
 use api::state::{Op, State, Transaction};
 use api::{message, warning};
-use scheduler::volumes::protection::{Side, anticipate, difference, may_have_data, protection};
+use reach::Reach;
+use scheduler::volumes::protection::{Side, anticipate, difference, protection};
 use scheduler::volumes::{Scope, failing_over, observe_within};
 use std::collections::BTreeSet;
 
@@ -30,6 +34,8 @@ pub struct Verdict {
     has_bin: bool,
     /// Volumes that have `x-backup: false`.
     waived: BTreeSet<String>,
+    /// Services with data that the change doesn't remove.
+    staying: BTreeSet<ServiceId>,
 }
 
 impl Verdict {
@@ -41,6 +47,7 @@ impl Verdict {
             Kind::Unmounted => self.is_release,
             Kind::NoBackup => !self.waived.contains(&change.data),
             Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
+            Kind::Opened => true,
         }
     }
 
@@ -90,9 +97,54 @@ impl Verdict {
 /// # Errors
 /// If the state refuses the transaction, or the cluster can't make it harmless yet.
 pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict, Refusal> {
-    let Some(scope) = scope(before, ops) else {
-        return Ok(Verdict::default());
+    let reach = Reach::of(before, ops);
+    let opened = scheduler::exposure::opened(before, &reach.services);
+    let mut verdict = Verdict {
+        is_release: reach.is_release,
+        has_bin: before
+            .nodes()
+            .values()
+            .map(|node| &node.description)
+            .all(|node| {
+                node.feature_level() >= api::model::LEVEL_0_5
+                    && (node.low_disk_bytes.is_none() || node.slots.is_empty())
+            }),
+        ..Verdict::default()
     };
+    if let Some(scope) = reach.scope(before) {
+        judge_data(before, &scope, ops, at, &mut verdict)?;
+    }
+    verdict.changes.extend(opened);
+
+    let mut names = BTreeSet::new();
+    for change in &verdict.changes {
+        let is_needed = change.kind == Kind::SetAside && !verdict.staying.contains(&change.service);
+        if before.level() < LEVEL_0_4 && is_needed {
+            let name = &change.service_name;
+            return Err(Refusal::first(message!(
+                "service {name} has anonymous volumes, which can't be set aside yet:";
+                "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
+            )));
+        }
+        let is_finding = verdict.is_surprising(change) && change.kind != Kind::Deleted;
+        if before.level() >= change.kind.level()
+            && (is_needed || is_finding)
+            && names.insert(change.record_name())
+        {
+            ops.push(before.put_record(&change.record_name(), change.clone()));
+        }
+    }
+    Ok(verdict)
+}
+
+/// Adds the effects on the data of a scope to a verdict.
+fn judge_data(
+    before: &State,
+    scope: &Scope,
+    ops: &mut Vec<Op>,
+    at: Timestamp,
+    verdict: &mut Verdict,
+) -> Result<(), Refusal> {
     // New services with new data take nothing away, and only a policy could make them exclusive.
     let has_policy = || {
         ops.iter()
@@ -100,7 +152,7 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
             || before.all_policies().any(|(name, _)| scope.has_data(name))
     };
     if scope.services(before).next().is_none() && !has_policy() {
-        return Ok(Verdict::default());
+        return Ok(());
     }
     let mut after = before.clone();
     after.apply(
@@ -120,29 +172,18 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
             after.assume_updated(*id);
         }
     }
-    let is_release =
-        |op: &Op| matches!(op, Op::PutRecord(record) if record.body.kind() == RecordKind::Release);
-    let mut verdict = Verdict {
-        is_release: ops.iter().any(is_release),
-        exclusive: make_exclusive(before, &after, &scope, ops)?,
-        has_bin: before
-            .nodes()
-            .values()
-            .map(|node| &node.description)
-            .all(|node| {
-                node.feature_level() >= api::model::LEVEL_0_5
-                    && (node.low_disk_bytes.is_none() || node.slots.is_empty())
-            }),
-        ..Verdict::default()
-    };
+    verdict.exclusive = make_exclusive(before, &after, scope, ops)?;
+    let staying = scope
+        .services(&after)
+        .filter(|service| after.stays(service));
+    verdict.staying.extend(staying.map(|service| service.id));
 
-    let [old_volumes, mut new_volumes] =
-        [before, &after].map(|state| observe_within(state, &scope));
+    let [old_volumes, mut new_volumes] = [before, &after].map(|state| observe_within(state, scope));
     let old = protection(before, &old_volumes, scope.services(before));
     if !old.values().any(|it| it.exists)
         && !before.all_policies().any(|(name, _)| scope.has_data(name))
     {
-        return Ok(verdict);
+        return Ok(());
     }
     anticipate(&after, &mut new_volumes, scope.services(&after));
     let new = protection(&after, &new_volumes, scope.services(&after));
@@ -167,104 +208,7 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
         },
         verdict.is_release,
     );
-
-    let mut names = BTreeSet::new();
-    for change in &verdict.changes {
-        let is_removed = after
-            .services()
-            .get(&change.service)
-            .is_none_or(|it| !after.stays(it));
-        let is_needed = change.kind == Kind::SetAside && is_removed;
-        if before.level() < LEVEL_0_4 && is_needed {
-            let name = &change.service_name;
-            return Err(Refusal::first(message!(
-                "service {name} has anonymous volumes, which can't be set aside yet:";
-                "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
-            )));
-        }
-        let is_finding = verdict.is_surprising(change) && change.kind != Kind::Deleted;
-        if before.level() >= LEVEL_0_4
-            && (is_needed || is_finding)
-            && names.insert(change.record_name())
-        {
-            ops.push(before.put_record(&change.record_name(), change.clone()));
-        }
-    }
-    Ok(verdict)
-}
-
-/// Returns the services and the data that a transaction can affect, or `None` if it concerns no data.
-fn scope(state: &State, ops: &[Op]) -> Option<Scope> {
-    let (mut scope, mut is_needed) = (Scope::default(), false);
-    let mut touched = BTreeSet::<ServiceId>::new();
-    let of_stack = |stack: &str| Vec::from_iter(state.services_of_stack(stack).map(|it| it.id));
-    for op in ops {
-        let (spec, stacks) = match op {
-            Op::CreateService(service) => (Some(&service.spec), [None, None]),
-            Op::UpdateService { id, spec, .. } => {
-                touched.insert(*id);
-                (Some(&**spec), [None, None])
-            }
-            Op::RemoveService(id) => {
-                touched.insert(*id);
-                continue;
-            }
-            Op::PutRecord(record) => {
-                let release = Release::of(&record.body);
-                touched.extend(
-                    release
-                        .into_iter()
-                        .flat_map(|it| &it.leaving)
-                        .map(|it| it.service),
-                );
-                continue;
-            }
-            Op::RemoveRecord(key) if key.kind == RecordKind::KeptPolicy => {
-                is_needed = true;
-                scope.add_data(&key.name);
-                continue;
-            }
-            Op::PutStack(stack) => (
-                None,
-                [
-                    Some(stack),
-                    state.stacks().get(stack.name.as_str()).map(AsRef::as_ref),
-                ],
-            ),
-            Op::RemoveStack(name) => (
-                None,
-                [None, state.stacks().get(name.as_str()).map(AsRef::as_ref)],
-            ),
-            _ => continue,
-        };
-        if let Some(spec) = spec.filter(|it| {
-            !it.template.container.mounts.is_empty() || it.template.host_service().is_some()
-        }) {
-            is_needed = true;
-            scope.add_service(spec);
-        }
-        for stack in stacks
-            .into_iter()
-            .flatten()
-            .filter(|it| !it.policies.is_empty())
-        {
-            is_needed = true;
-            touched.extend(of_stack(&stack.name));
-            stack.policies.keys().for_each(|name| scope.add_data(name));
-        }
-    }
-    for service in touched
-        .iter()
-        .filter_map(|id| Some(state.with_data_in_use(state.services().get(id)?)))
-        .filter(|it| may_have_data(state, it))
-    {
-        is_needed = true;
-        scope.add_service(&service.spec);
-    }
-    is_needed.then(|| {
-        scope.complete(state);
-        scope
-    })
+    Ok(())
 }
 
 /// Makes the services of a scope exclusive that fail over with a standby. Returns those that become so for another stack.

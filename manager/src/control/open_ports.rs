@@ -22,7 +22,7 @@ const DATABASES: [(u16, &str); 11] = [
     (27017, "MongoDB"),
 ];
 
-/// Returns a warning for each port that a change opens to everyone, if it had `x-allow` or is that of a database.
+/// Returns a warning for each port of a database that a change publishes for everyone.
 pub(super) fn warnings(state: &State, ops: &[Op]) -> Vec<Message> {
     let changed = ops.iter().filter_map(|op| match op {
         Op::CreateService(new) => Some((None, &new.spec)),
@@ -35,22 +35,17 @@ pub(super) fn warnings(state: &State, ops: &[Op]) -> Vec<Message> {
             .published()
             .filter(|(port, allow)| allow.is_none() && port.addr.is_none());
         for (port, _) in open {
-            let before = old.into_iter().flat_map(|it| it.spec.published());
-            let before = Vec::from_iter(
-                before.filter(|it| (it.0.protocol, it.0.target) == (port.protocol, port.target)),
-            );
+            let mut before = old.into_iter().flat_map(|it| it.spec.published());
+            let is_new =
+                before.all(|it| (it.0.protocol, it.0.target) != (port.protocol, port.target));
             let database = DATABASES
                 .iter()
                 .find(|it| it.0 == port.target && port.protocol == Protocol::Tcp);
-            let what = match database {
-                _ if before.iter().any(|it| it.1.is_some()) => ", which had x-allow,".into(),
-                Some((_, name)) if before.iter().all(|it| it.0.addr.is_some()) => {
-                    format!(" ({name})")
-                }
-                _ => continue,
+            let Some((_, name)) = database.filter(|_| is_new) else {
+                continue;
             };
             found.push(warning!(
-                "service {} opens port {}{what} to everyone who reaches a node, even with ufw. Services reach each other without \
+                "service {} opens port {} ({name}) to everyone who reaches a node, even with ufw. Services reach each other without \
                  it. To admit only some clients, give the port `x-allow: [ADDRESS]` in a Compose file",
                 new.name, port.published
             ));
@@ -124,7 +119,7 @@ mod tests {
     use api::model::{IngressPort, PortAccess};
 
     #[test]
-    fn a_port_is_named_once_when_it_opens_a_database_or_loses_its_limit() {
+    fn a_port_is_named_once_when_it_opens_a_database() {
         let with = |target, is_limited: bool| {
             let (mut service, protocol) = (service(1, "db"), Protocol::Tcp);
             service.spec.ingress_ports = vec![IngressPort {
@@ -149,11 +144,6 @@ mod tests {
                 (80, false),
                 (5432, false),
                 "opens port 9000 (PostgreSQL) to everyone",
-            ),
-            (
-                (80, true),
-                (80, false),
-                "opens port 9000, which had x-allow, to everyone",
             ),
             ((5432, false), (5432, false), ""),
             ((80, false), (5432, true), ""),

@@ -49,7 +49,7 @@ pub(super) fn admit<'a>(
         .map_or(Ok(run), |text| Err(super::permission::denied(text)))
 }
 
-/// Refuses a commit whose effects on data would need a warning, unless an administrator has allowed that commit.
+/// Refuses a commit whose effects would need a warning, unless an administrator has allowed that commit.
 pub(super) fn admit_effects(
     state: &State,
     stack: &str,
@@ -86,7 +86,7 @@ pub(super) fn admit_effects(
         ),
     };
     Err(super::permission::denied(message!(
-        "a commit may not take data or its protection away: {first}{more}.";
+        "a commit may not take data or its protection away, or admit more clients: {first}{more}.";
         "Change the commit, or if that is intended run {command}" => command
     )))
 }

@@ -51,6 +51,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::Replaced | Kind::Unmounted => {
                 advice!("if you need that data, mount {data} as before"; "to see its size: {command}" => volume_inspect(&data))
             }
+            Kind::Opened => return opened(state, &stored, now),
             Kind::NoBackup => "its earlier backups are kept. For new ones, give the volume `x-backup: {to: REPOSITORY, schedule: '@daily'}` in its Compose file, or `x-backup: false` if it needs none".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
             Kind::NoFailover => "if that is a mistake, undo the change".into(),
@@ -62,4 +63,19 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         Some(object.finding(severity, FindingKind::DataChange, text, cure))
     });
     findings.collect()
+}
+
+/// Returns the finding about a port or a route that admits more clients. It ends after a week.
+fn opened(state: &State, stored: &Stored<'_, DataChange>, now: Timestamp) -> Option<Finding> {
+    const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+    let severity = match now.since_ms(stored.meta.updated_at.or_long_ago(now)) {
+        ..EVENT_WARNS_MS => Severity::Warning,
+        EVENT_WARNS_MS..WEEK_MS => Severity::Note,
+        _ => return None,
+    };
+    let object = Subject::service(state.services().get(&stored.content.service)?);
+    let cure = advice!(
+        "if that is a mistake, restore the limit. Otherwise this is a warning for an hour only"
+    );
+    Some(object.finding(severity, FindingKind::Opened, &stored.content.text, cure))
 }

@@ -44,7 +44,7 @@ pub struct Args {
     #[arg(long, value_name = "PROFILE")]
     profile: Vec<String>,
     /// Let commits use what isn't the stack's own: host:NAME for routes, network:, volume:, secret:, config:, image:,
-    /// repository: or service: with a name, or power for privileges and host paths. commit:ID lets one commit take data or its protection away
+    /// repository: or service: with a name, or power for privileges and host paths. commit:ID lets one commit take data or its protection away, or admit more clients
     #[arg(long, value_name = "KIND:NAME")]
     allow: Vec<String>,
     /// Store the variables of this file of your machine for the Compose files

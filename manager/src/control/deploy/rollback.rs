@@ -80,7 +80,7 @@ pub fn rollback(
     if request.with_data {
         plan.reply.kept_data = restore_point::kept([state, &plan.state], name, &data);
     }
-    plan.warn_about_routes(state, release);
+    plan.warn_about_routes(release);
     let notes = volumes::notes::of_deploy(state, &plan.state, &stack);
     plan.reply.add_remarks(notes);
     let mut plan = plan.result()?;
@@ -163,8 +163,8 @@ impl Plan {
         self.finish_routes(before, stack.services.keys());
     }
 
-    /// Warns about each route that a rollback to `target` leaves without tasks, or opens to more clients.
-    fn warn_about_routes(&mut self, before: &State, target: &Release) {
+    /// Warns about each route that a rollback to `target` leaves without tasks.
+    fn warn_about_routes(&mut self, target: &Release) {
         for spec in &target.services {
             let (name, now) = (&spec.name, self.state.service_by_name(&spec.name));
             let is_off = now.is_some_and(|it| it.spec.mode.replicas() == Some(0));
@@ -177,24 +177,6 @@ impl Plan {
                         "{url} stays down, because {name} was scaled to 0.";
                         "To start it: {command}" => service_scale(&name, count.into())
                     ));
-                }
-                for (old, _) in before.routes().filter(|it| it.0.url() == url) {
-                    let lost = [
-                        ("allow", !old.allow.is_empty() && route.allow.is_empty()),
-                        (
-                            "basic_auth",
-                            old.basic_auth.is_some() && route.basic_auth.is_none(),
-                        ),
-                        (
-                            "forward_auth",
-                            old.forward_auth.is_some() && route.forward_auth.is_none(),
-                        ),
-                    ];
-                    let lost = lost.into_iter().filter(|it| it.1);
-                    self.reply.add_remarks(lost.map(|(key, _)| {
-                        let number = target.number;
-                        warning!("{url} loses its {key}, because release {number} has none")
-                    }));
                 }
             }
         }

@@ -162,6 +162,10 @@ fn edited(mut file: StackSpec, edit: impl Fn(&mut ServiceSpec)) -> StackSpec {
     file
 }
 
+fn scope_of(state: &State, ops: &[Op]) -> Option<super::Scope> {
+    super::Reach::of(state, ops).scope(state)
+}
+
 fn backup() -> Option<VolumePolicy> {
     let schedule = Schedule::new("@daily", "").unwrap();
     let backup = BackupPolicy {
@@ -377,7 +381,7 @@ fn a_change_looks_only_at_the_services_that_share_its_data() {
     ] {
         cluster.deploy(&file(service, volume, None));
     }
-    let scope = super::scope(
+    let scope = scope_of(
         &cluster.state,
         &scaling(&cluster.state, "blog_db", 0).unwrap().0,
     );
@@ -386,7 +390,7 @@ fn a_change_looks_only_at_the_services_that_share_its_data() {
         ["blog_db", "shop_db"]
     );
     assert!(
-        super::scope(
+        scope_of(
             &cluster.state,
             &[Op::CreateService(Box::new(testing::service(9, "web")))]
         )
@@ -583,4 +587,102 @@ fn the_commands_of_a_commit_run_in_no_service_of_another_stack() {
             .unwrap_err()
             .contains("a commit of stack shop")
     );
+}
+
+/// Returns a stack with ports such as `9000` and routes such as `http://a.test`, each with an optional subnet after a space.
+fn exposed(service: &str, items: &[&str]) -> StackSpec {
+    edited(file(service, "shop_db", None), |spec| {
+        spec.ports.clear();
+        for item in items {
+            let mut words = item.split(' ').map(str::to_owned);
+            let (place, allow) = (words.next().unwrap(), Vec::from_iter(words));
+            let (protocol, target) = (Protocol::Tcp, 80);
+            if let Ok(published) = place.parse() {
+                spec.ingress_ports.push(IngressPort {
+                    protocol,
+                    published,
+                    target,
+                    addr: None,
+                });
+                spec.port_access
+                    .extend((!allow.is_empty()).then_some(PortAccess {
+                        protocol,
+                        target,
+                        allow,
+                    }));
+            } else {
+                spec.routes.push(Route {
+                    port: target,
+                    allow,
+                    ..api::syntax::route::url(&place).unwrap()
+                });
+            }
+        }
+    })
+}
+
+#[test]
+fn each_way_to_admit_more_clients_stops_a_commit() {
+    let (port, site) = ("9000 10.0.0.0/24", "http://a.test 10.0.0.0/24");
+    let admin = ["http://a.test", "http://a.test/admin 10.0.0.0/24"];
+    #[rustfmt::skip]
+    let cases: [(&[&str], &str, &[&str], &str); 13] = [
+        (&[port], "shop_web", &["9000"], "port 9000/tcp loses its x-allow"),
+        (&[port], "shop_new", &["9000"], "port 9000/tcp loses its x-allow"),
+        (&[port], "shop_web", &["9001"], "compared with port 9000/tcp"),
+        (&[port], "shop_web", &["9000 0.0.0.0/0"], "now also allows 0.0.0.0/0"),
+        (&[port], "shop_web", &["9000 10.0.0.0/25"], ""),
+        (&[port], "shop_web", &[], ""),
+        (&[site], "shop_web", &["http://a.test"], "http://a.test loses its allow"),
+        (&[site], "shop_web", &[site, "http://b.test"], "http://b.test loses"),
+        (&[site], "shop_web", &[site, "9000"], "compared with http://a.test"),
+        (&[site], "shop_new", &[site], ""),
+        (&admin, "shop_web", &admin[..1], "http://a.test/admin loses its allow"),
+        (&admin, "shop_new", &admin[..1], "http://a.test/admin loses its allow"),
+        (&admin[..1], "shop_web", &admin, ""),
+    ];
+    for (old, service, new, expected) in cases {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&exposed("shop_web", old));
+        let (state, now) = (&cluster.state, cluster.now);
+        let (ops, _) = plan(
+            state,
+            &exposed(service, new),
+            &Author::default(),
+            now,
+            rand::random,
+        )
+        .unwrap();
+        let switch = crate::control::postponed(state, &ops, now).unwrap();
+        let (state, mut ops) = switch.unwrap_or((state.clone(), ops));
+        let verdict = judge(&state, &mut ops, now).unwrap();
+        let stopping = verdict
+            .changes
+            .iter()
+            .filter(|change| verdict.stops_commit(change));
+        let said = String::from_iter(stopping.map(|change| change.text.as_str()));
+        assert!(
+            said.contains(expected) && said.is_empty() == expected.is_empty(),
+            "{old:?} to {new:?}: {said}"
+        );
+    }
+}
+
+#[test]
+fn an_opened_port_is_a_finding_until_it_is_limited_again_or_for_a_week() {
+    let mut cluster = Cluster::new();
+    let limited = exposed("shop_web", &["9000 10.0.0.0/24"]);
+    cluster.deploy(&exposed("shop_web", &["9000"]));
+    assert!(cluster.deploy(&limited).is_empty());
+    assert!(cluster.roll_back().concat().contains("loses its x-allow"));
+    let after = |hours: u64| {
+        let found = data_changes::findings(&cluster.state, cluster.now.plus_ms(hours * 3_600_000));
+        found.first().map(|finding| finding.severity)
+    };
+    assert_eq!(
+        [0, 2, 200].map(after),
+        [Some(Severity::Warning), Some(Severity::Note), None]
+    );
+    cluster.deploy(&limited);
+    assert_eq!(cluster.state.records::<DataChange>().count(), 0);
 }

@@ -558,6 +558,31 @@ fn workloads() -> Scenes {
             }),
         ),
         (
+            "A change has opened a route",
+            status(|it| {
+                let state = cluster();
+                let service = state.service_by_name("blog_web").unwrap();
+                let url = service.spec.routes[0].url();
+                let change = DataChange {
+                    kind: DataChangeKind::Opened,
+                    text: format!(
+                        "service blog_web admits more clients: {url} loses its basic_auth"
+                    ),
+                    data: url,
+                    service: service.id,
+                    service_name: "blog_web".into(),
+                    stack: None,
+                    path: String::new(),
+                    limits: Some(ClientLimits {
+                        basic_auth: true,
+                        ..ClientLimits::default()
+                    }),
+                };
+                it.record("a", change);
+                Arc::make_mut(&mut it.0.records[0]).meta.updated_at = EARLIER;
+            }),
+        ),
+        (
             "A change has ended a backup",
             status(|it| {
                 let text = "volume crm_data gets no more backups".into();
@@ -571,6 +596,7 @@ fn workloads() -> Scenes {
                         stack: None,
                         path: "/mnt".into(),
                         text,
+                        limits: None,
                     },
                 );
             }),

@@ -176,6 +176,7 @@ fn change(kind: Kind, data: &str, used: &Use<'_>, text: String) -> DataChange {
         stack: used.service.spec.stack.clone(),
         path: used.path.to_owned(),
         text,
+        limits: None,
     }
 }
 

@@ -1,0 +1,169 @@
+//! Compares the clients that published ports and routes admit before and after a change.
+
+use api::model::{
+    ClientLimits, DataChange, DataChangeKind, Protocol, Route, ServiceId, ServiceSpec,
+};
+use api::state::State;
+use ipnet::IpNet;
+use std::collections::BTreeMap;
+
+/// Maximum number of effects of one change. A range can open thousands of ports.
+const EFFECTS_MAX: usize = 20;
+
+/// A published port or a route.
+#[derive(PartialEq)]
+struct Listener<'a> {
+    /// A text such as `port 80/tcp`, or the URL.
+    name: String,
+    route: Option<&'a Route>,
+    service: ServiceId,
+    /// Port in the container; 0 for a redirect.
+    target: (Protocol, u16),
+    limits: ClientLimits,
+}
+
+fn listeners(service: ServiceId, spec: &ServiceSpec) -> impl Iterator<Item = Listener<'_>> {
+    let ports = spec.published().map(move |(port, allow)| Listener {
+        name: format!("port {}/{}", port.published, port.protocol.as_str()),
+        route: None,
+        service,
+        target: (port.protocol, port.target),
+        limits: ClientLimits {
+            allow: allow.unwrap_or_default().to_vec(),
+            host_ip: port.addr.map(|addr| addr.to_string()).unwrap_or_default(),
+            ..ClientLimits::default()
+        },
+    });
+    ports.chain(spec.routes.iter().map(move |route| Listener {
+        name: route.url(),
+        route: Some(route),
+        service,
+        target: (Protocol::Tcp, route.port),
+        limits: ClientLimits {
+            allow: route.allow.clone(),
+            basic_auth: route.basic_auth.is_some(),
+            forward_auth: route.forward_auth.is_some(),
+            host_ip: String::new(),
+        },
+    }))
+}
+
+impl Listener<'_> {
+    /// Returns a clause about the first of some limits that no longer applies in full.
+    fn widens(&self, old: &ClientLimits) -> Option<String> {
+        let ClientLimits {
+            allow,
+            basic_auth,
+            forward_auth,
+            host_ip,
+        } = &self.limits;
+        let is_local = |addr: &str| addr.starts_with("127.");
+        let is_unbound = is_local(&old.host_ip) || (host_ip.is_empty() && !old.host_ip.is_empty());
+        let subnets = |texts: &[String]| {
+            IpNet::aggregate(&texts.iter().filter_map(|text| text.parse().ok()).collect())
+        };
+        let (former, key) = (
+            subnets(&old.allow),
+            self.route.map_or("x-allow", |_| "allow"),
+        );
+        let is_added =
+            |new: &IpNet| !former.is_empty() && !former.iter().any(|old| old.contains(new));
+        let lost = match subnets(allow).into_iter().find(is_added) {
+            _ if is_local(host_ip) || self.target.1 == 0 => return None,
+            _ if allow.is_empty() && !former.is_empty() => key,
+            _ if old.basic_auth && !basic_auth => "basic_auth",
+            _ if old.forward_auth && !forward_auth => "forward_auth",
+            _ if is_unbound && self.route.is_none() => &format!("address {}", old.host_ip),
+            added => return Some(format!("now also allows {}", added?)),
+        };
+        Some(format!("loses its {lost}"))
+    }
+}
+
+/// Returns the listener that gets the clients of a port or a route.
+fn serving<'l, 'a>(
+    all: &'l [Listener<'a>],
+    name: &str,
+    route: Option<&Route>,
+) -> Option<&'l Listener<'a>> {
+    all.iter().find(|own| own.name == name).or_else(|| {
+        let route = route?;
+        let routes = all.iter().filter_map(|own| Some((own, own.route?)));
+        let covering = routes.filter(|(_, own)| own.covers(route));
+        Some(
+            covering
+                .max_by_key(|(_, own)| (own.host == route.host, own.path.len()))?
+                .0,
+        )
+    })
+}
+
+/// Returns the ports and routes that admit more clients once some services have these configurations. `None` removes one.
+#[must_use]
+pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -> Vec<DataChange> {
+    let (mut old, mut new) = (Vec::new(), Vec::new());
+    for (&id, spec) in next {
+        let service = state.services().get(&id);
+        let [present, wanted] = [service.map(|service| &service.spec), *spec]
+            .map(|spec| Vec::from_iter(spec.into_iter().flat_map(|spec| listeners(id, spec))));
+        if present == wanted {
+            continue;
+        }
+        // A release that has not worked may have dropped some.
+        let worked =
+            service.and_then(|service| state.worked_release(service)?.service(&service.spec.name));
+        let earlier = worked.into_iter().flat_map(|spec| listeners(id, spec));
+        old.extend(earlier.filter(|earlier| present.iter().all(|own| own.name != earlier.name)));
+        old.extend(present);
+        new.extend(wanted);
+    }
+    if old.iter().all(|own| own.limits == ClientLimits::default()) {
+        return Vec::new();
+    }
+    // A shorter path or a wildcard gets the requests of a removed route.
+    let removed = old
+        .iter()
+        .filter(|own| new.iter().all(|other| other.name != own.name));
+    let changed = new.iter().filter(|own| !old.contains(own)).chain(removed);
+    let effects = changed.filter_map(|Listener { name, route, .. }| {
+        let now = serving(&new, name, *route)?;
+        let is_new = !state.services().contains_key(&now.service);
+        let at_address = serving(&old, name, *route).filter(|was| {
+            was.service == now.service
+                || was.name == now.name
+                || (is_new && new.iter().all(|own| own.service != was.service))
+        });
+        let mut to_target = old
+            .iter()
+            .filter(|was| (was.service, was.target) == (now.service, now.target));
+        let is_wider = |was: &Listener<'_>| now.widens(&was.limits).is_some();
+        let of_target = || to_target.clone().all(is_wider).then(|| to_target.next())?;
+        let was = at_address.filter(|was| is_wider(was)).or_else(of_target)?;
+        let (spec, loss) = (next[&now.service]?, now.widens(&was.limits)?);
+        let origin = (was.name != *name).then(|| format!(", compared with {}", was.name));
+        Some(DataChange {
+            kind: DataChangeKind::Opened,
+            data: name.clone(),
+            service: now.service,
+            service_name: spec.name.clone(),
+            stack: spec.stack.clone(),
+            path: String::new(),
+            text: format!(
+                "service {} admits more clients: {name} {loss}{}",
+                spec.name,
+                origin.unwrap_or_default()
+            ),
+            limits: Some(was.limits.clone()),
+        })
+    });
+    effects.take(EFFECTS_MAX).collect()
+}
+
+/// Returns true while a port or a route admits more clients than before a change.
+pub(crate) fn is_open(spec: &ServiceSpec, change: &DataChange) -> bool {
+    let all = Vec::from_iter(listeners(change.service, spec));
+    let route = api::syntax::route::url(&change.data).ok();
+    let now = serving(&all, &change.data, route.as_ref());
+    now.and_then(|now| now.widens(change.limits.as_ref()?))
+        .is_some()
+}

@@ -57,6 +57,10 @@ pub enum DataChangeKind {
     NoFailover,
     /// A port or a route admits more clients. `data` is a text such as `port 80/tcp`, or the URL.
     Opened,
+    /// New replicas get other copies than the one with the data.
+    Split,
+    /// A new image declares its volume at `path`, where the data isn't mounted.
+    Bypassed,
 }
 
 impl DataChangeKind {

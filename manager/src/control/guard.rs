@@ -15,7 +15,9 @@ use api::model::{
 use api::state::{Op, State, Transaction};
 use api::{message, warning};
 use reach::Reach;
-use scheduler::volumes::protection::{Side, anticipate, difference, protection};
+use scheduler::volumes::protection::{
+    Side, anticipate, as_next, as_running, difference, protection,
+};
 use scheduler::volumes::{Scope, failing_over, observe_within};
 use std::collections::BTreeSet;
 
@@ -47,7 +49,7 @@ impl Verdict {
             Kind::Unmounted => self.is_release,
             Kind::NoBackup => !self.waived.contains(&change.data),
             Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
-            Kind::Opened => true,
+            Kind::Opened | Kind::Split | Kind::Bypassed => true,
         }
     }
 
@@ -179,14 +181,30 @@ fn judge_data(
     verdict.staying.extend(staying.map(|service| service.id));
 
     let [old_volumes, mut new_volumes] = [before, &after].map(|state| observe_within(state, scope));
-    let old = protection(before, &old_volumes, scope.services(before));
+    let is_changed = |service: &&Service| {
+        let [old, new] = [before, &after].map(|state| {
+            let own = state
+                .services()
+                .get(&service.id)
+                .filter(|own| state.stays(own));
+            own.map(|own| &own.spec.template)
+        });
+        old != new
+    };
+    let mut old = protection(before, &old_volumes, scope.services(before));
+    for service in scope.services(before).filter(is_changed) {
+        as_running(before, &old_volumes, service, &mut old);
+    }
     if !old.values().any(|it| it.exists)
         && !before.all_policies().any(|(name, _)| scope.has_data(name))
     {
         return Ok(());
     }
     anticipate(&after, &mut new_volumes, scope.services(&after));
-    let new = protection(&after, &new_volumes, scope.services(&after));
+    let mut new = protection(&after, &new_volumes, scope.services(&after));
+    for service in scope.services(&after).filter(is_changed) {
+        as_next(service, &mut new);
+    }
     verdict.waived.extend(
         new.iter()
             .filter(|(_, it)| it.is_waived)

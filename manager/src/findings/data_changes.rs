@@ -51,6 +51,8 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::Replaced | Kind::Unmounted => {
                 advice!("if you need that data, mount {data} as before"; "to see its size: {command}" => volume_inspect(&data))
             }
+            Kind::Split => "if all replicas need the same files, run one replica, mount them with :ro, or use a network share".into(),
+            Kind::Bypassed => advice!("mount the data at {}, or return to the earlier image", stored.content.path),
             Kind::Opened => return opened(state, &stored, now),
             Kind::NoBackup => "its earlier backups are kept. For new ones, give the volume `x-backup: {to: REPOSITORY, schedule: '@daily'}` in its Compose file, or `x-backup: false` if it needs none".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),

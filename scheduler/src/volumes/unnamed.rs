@@ -2,11 +2,12 @@
 
 use crate::view::newest_first;
 use api::model::{
-    MountSource, Node, Service, ServiceId, Task, TaskState, Timestamp, aside_origin,
+    ContainerSpec, MountSource, Node, Service, ServiceId, Task, TaskState, Timestamp, aside_origin,
     covering_volume, split_slot, unnamed_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// The volumes without a name that one node keeps for a slot.
 #[derive(Debug, Clone, Copy)]
@@ -97,16 +98,33 @@ pub(crate) fn has_run(task: &Task) -> bool {
     (TaskState::Starting..=TaskState::Failed).contains(&task.status.state)
 }
 
-/// Returns the paths at which a service has volumes without a name. Only its tasks and their nodes tell those of its image. An
+/// Returns the volumes of a container's image, if they are known.
+pub(super) fn of_image(container: &ContainerSpec) -> Option<&[String]> {
+    container.pinned_image.as_ref()?.volumes.as_deref()
+}
+
+/// Returns the paths at which a container is known to get volumes without a name.
+pub(super) fn declared(container: &ContainerSpec) -> BTreeSet<&str> {
+    let mounts = &container.mounts;
+    let own = mounts
+        .iter()
+        .filter(|mount| mount.source == MountSource::Anonymous);
+    let uncovered = of_image(container).into_iter().flatten().filter(|path| {
+        mounts
+            .iter()
+            .all(|mount| Path::new(&mount.target) != Path::new(path))
+            && covering_volume(mounts, path).is_none()
+    });
+    let paths = own.map(|mount| &mount.target).chain(uncovered);
+    paths.map(|path| path.trim_end_matches('/')).collect()
+}
+
+/// Returns the paths at which a service has volumes without a name. Includes those that its tasks and their nodes report. An
 /// empty path stands for unknown ones.
 pub(super) fn paths<'a>(state: &'a State, service: &'a Service) -> BTreeSet<&'a str> {
     let container = &service.spec.template.container;
     let target = |mount: &'a api::model::Mount| mount.target.trim_end_matches('/');
-    let own = container
-        .mounts
-        .iter()
-        .filter(|it| it.source == MountSource::Anonymous);
-    let mut paths = BTreeSet::from_iter(own.map(target));
+    let mut paths = declared(container);
     let mut add = |reported: &'a [String], earlier: &'a [api::model::Mount]| {
         let earlier = earlier
             .iter()

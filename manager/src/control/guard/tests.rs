@@ -686,3 +686,68 @@ fn an_opened_port_is_a_finding_until_it_is_limited_again_or_for_a_week() {
     cluster.deploy(&limited);
     assert_eq!(cluster.state.records::<DataChange>().count(), 0);
 }
+
+#[test]
+fn a_replica_without_the_data_is_a_finding_while_it_runs() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_web", "shop_uploads", None));
+    for (replicas, count) in [(2, 1), (1, 0), (0, 0), (1, 0)] {
+        let said = cluster.change(scaling(&cluster.state, "shop_web", replicas).unwrap().0);
+        assert_eq!(
+            (said.len(), cluster.findings().len()),
+            (count, count),
+            "{replicas}: {said:?}"
+        );
+    }
+}
+
+#[test]
+fn an_image_that_moves_its_volume_is_a_finding_until_the_mount_follows() {
+    let with = |volumes: Option<&str>, target: &str| {
+        edited(file("shop_db", "shop_db", None), |spec| {
+            spec.template.container.mounts[0].target = target.into();
+            spec.template.container.pinned_image = Some(PinnedImage {
+                volumes: volumes.map(|paths| paths.split_whitespace().map(Into::into).collect()),
+                ..PinnedImage::default()
+            });
+        })
+    };
+    for (old, new, count) in [
+        (Some("/pg/data"), "/pg", 1),
+        (None, "/pg", 1),
+        (Some("/pg/data"), "/other", 1),
+        (Some("/pg/data"), "/pg/data /cache", 0),
+        (Some("/pg/data"), "/pg/data/18", 0),
+        (Some(""), "/cache", 0),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&with(old, "/pg/data"));
+        let said = cluster.deploy(&with(Some(new), "/pg/data"));
+        assert_eq!(
+            (said.len(), cluster.findings().len()),
+            (count, count),
+            "{new}: {said:?}"
+        );
+        if count > 0 {
+            cluster.deploy(&with(Some(new), new));
+            assert!(cluster.findings().is_empty(), "{new}");
+        }
+    }
+}
+
+#[test]
+fn a_deploy_after_a_failed_one_is_compared_with_the_task_that_runs() {
+    let with = |image: &str, target: &str| {
+        edited(file("shop_db", "shop_db", None), |spec| {
+            spec.template.container.image = image.into();
+            spec.template.container.mounts[0].target = target.into();
+        })
+    };
+    for (target, count) in [("/mnt", 0), ("/typo", 1)] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&with("first", "/mnt"));
+        cluster.deploy(&with("missing", "/typo"));
+        let said = cluster.deploy(&with("next", target));
+        assert_eq!(said.len(), count, "{said:?}");
+    }
+}

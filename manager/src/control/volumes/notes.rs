@@ -7,6 +7,7 @@ use api::model::{
 };
 use api::state::State;
 use api::{advice, message, warning};
+use scheduler::volumes::protection::without_copy;
 use scheduler::volumes::{
     Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
 };
@@ -36,7 +37,10 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
             }
 
             notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
-            notes.extend(writers(&observed, service, &data));
+            // The guard warns of replicas that lack existing data.
+            if without_copy(after, &observed, service, &data) == 0 {
+                notes.extend(writers(&observed, service, &data));
+            }
         }
         let read = SlotRef::new(service, 1)
             .sources()

@@ -1,5 +1,6 @@
 //! Compares the protection of data before and after a change.
 
+use super::slots::last_tasks;
 use super::{Protection, Use};
 
 use crate::volumes::backups::current_copies;
@@ -15,7 +16,7 @@ use std::path::Path;
 
 const DELETED: &str = "are deleted with the service";
 
-type All<'a> = BTreeMap<String, Protection<'a>>;
+pub(super) type All<'a> = BTreeMap<String, Protection<'a>>;
 
 /// A state, and the protection of its data.
 #[derive(Clone, Copy)]
@@ -97,6 +98,7 @@ pub fn difference<'a>(
                 .get(&(used.service.spec.name.as_str(), used.path))
                 .map_or(&[][..], Vec::as_slice);
             let effect = match old.is_unnamed {
+                _ if former.is_planned && continued(after, former).is_some() => None,
                 true if new.is_some() => None,
                 true => of_unnamed(before, after, (used, there), is_release),
                 false => of_mount(after, (name, new), (used, there)),
@@ -118,8 +120,11 @@ pub fn difference<'a>(
                 left.or(effect)
                     .map(|(kind, text)| (kind, text, used.clone())),
             );
-            if new.is_some() {
+            if new.is_some() && !former.is_planned {
                 own.extend(hidden(before, after, name, (former, used)));
+            }
+            if old.is_unnamed || there.iter().any(|(other, _)| other == name) {
+                own.extend(of_image(before, after, (name, old), (former, used)));
             }
         }
         let writer = old.uses.iter().find(|it| it.writes).into_iter();
@@ -139,6 +144,13 @@ pub fn difference<'a>(
         found.extend(
             own.into_iter()
                 .map(|(kind, text, used)| change(kind, name, &used, text)),
+        );
+    }
+    for (name, new) in after.data.iter().filter(|(_, new)| new.exists) {
+        found.extend(
+            new.uses
+                .iter()
+                .filter_map(|used| of_replicas(before, name, used)),
         );
     }
     // A policy returns with its volume, and may not suit the new writers.
@@ -270,6 +282,75 @@ fn hidden<'a>(
         (Kind::Replaced, text, Use { path, ..used.clone() })
     });
     effects.collect()
+}
+
+/// Judges an image that no longer declares a volume at the data's path, and declares a new one elsewhere.
+fn of_image<'a>(
+    before: Side<'_, 'a>,
+    after: Side<'_, 'a>,
+    (name, old): (&str, &Protection<'_>),
+    (former, used): (&Use<'a>, &Use<'a>),
+) -> Option<(Kind, String, Use<'a>)> {
+    let next = &continued(after, used)?.spec.template.container;
+    let has_data = |paths: &[String]| {
+        paths
+            .iter()
+            .any(|path| Path::new(path).starts_with(used.path))
+    };
+    let declared =
+        unnamed::of_image(next).filter(|paths| !has_data(paths) && !former.is_planned)?;
+    let last = last_tasks(before.state, former.service).pop();
+    let last = last.and_then(|task| before.state.template(task));
+    let last = &last
+        .map_or(&former.service.spec.template, AsRef::as_ref)
+        .container;
+    let had = |path: &str| {
+        let mut uses = before.data.values().flat_map(|data| &data.uses);
+        uses.any(|own| own.service.id == former.service.id && own.path == path && !own.is_planned)
+    };
+    let path = unnamed::declared(next).into_iter().find(|path| {
+        let has_moved =
+            unnamed::of_image(last).is_none_or(has_data) || Path::new(used.path).starts_with(path);
+        has_moved && !had(path) && declared.iter().any(|own| Path::new(own) == Path::new(path))
+    })?;
+    let title = if old.is_unnamed {
+        "its files".into()
+    } else {
+        data_title(name)
+    };
+    let text = format!(
+        "service {} may start without {title} at {}: its image now keeps its data at {path}, in an anonymous volume without backups",
+        used.service.spec.name, used.path
+    );
+    (last.pinned_image != next.pinned_image).then(|| {
+        (
+            Kind::Bypassed,
+            text,
+            Use {
+                path,
+                ..used.clone()
+            },
+        )
+    })
+}
+
+/// Judges further replicas of a service that get their own copies.
+fn of_replicas(before: Side<'_, '_>, name: &str, used: &Use<'_>) -> Option<DataChange> {
+    let mut uses = before.data.get(name).into_iter().flat_map(|old| &old.uses);
+    let was = uses.find(|was| was.service.id == used.service.id);
+    // A global service and the members of a database are meant to have a copy on each node.
+    let earlier = was.unwrap_or(used).service;
+    if used.without_copy <= was.map_or(0, |was| was.without_copy)
+        || earlier.spec.mode.replicas().is_none()
+        || crate::has_members(earlier)
+    {
+        return None;
+    }
+    let (service, title) = (&used.service.spec.name, data_title(name));
+    let text = format!(
+        "new replicas of service {service} start without the data of {title} on other nodes, because each node has a separate copy"
+    );
+    Some(change(Kind::Split, name, used, text))
 }
 
 /// Judges one mount of a volume or folder. `there` is the data at the same path afterwards.

@@ -3,6 +3,7 @@
 use super::{Protection, Side, has_slot_files};
 use crate::volumes::unnamed;
 use api::model::{DataChange, DataChangeKind as Kind, Failover, TaskState, unnamed_name};
+use std::collections::BTreeSet;
 
 /// Returns true while the effect of a change lasts.
 #[must_use]
@@ -65,6 +66,13 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
             }
         },
         Kind::Deleted => false,
+        Kind::Split => data.into_iter().flat_map(|data| &data.uses).any(|used| {
+            let nodes = BTreeSet::from_iter(tasks().filter_map(|task| task.node));
+            used.service.id == change.service && (used.without_copy > 0 || nodes.len() > 1)
+        }),
+        Kind::Bypassed => service.is_some_and(|service| {
+            unnamed::declared(&service.spec.template.container).contains(change.path.as_str())
+        }),
         Kind::Opened => {
             service.is_some_and(|service| crate::exposure::is_open(&service.spec, change))
         }

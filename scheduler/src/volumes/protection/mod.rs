@@ -2,20 +2,23 @@
 //!
 //! - [`protection`] lists the data that services mount, each with its backup and its standbys.
 //! - `failover` finds the obstacles of a failover, which promotions obey, and what the loss of a node would cost.
+//! - `slots` finds the data of the tasks that run, and of those that come next.
 //! - `difference` compares two states, for the guard of all changes, and `lasting` tells when an effect has ended.
 
 mod difference;
 mod failover;
 mod lasting;
+mod slots;
 
 pub use difference::{Side, anticipate, difference};
 pub use failover::{Fate, Obstacle, fate, obstacles};
 pub use lasting::lasts;
+pub use slots::{as_next, as_running, without_copy};
 
 use super::backups::{Parts, command_problem, current_copies};
 use super::demand::all_sources;
 use super::standby::{self, Set};
-use super::{Observed, plugin_of, policies, unnamed};
+use super::{Data, Observed, plugin_of, policies, unnamed};
 use api::model::{
     BackupPolicy, Message, MountSource, PathKind, Service, ServiceId, StandbyPolicy, is_folder,
     unnamed_name,
@@ -36,6 +39,10 @@ pub struct Use<'a> {
     pub writes: bool,
     /// A new volume gets the files that were at its path.
     pub is_seeded: bool,
+    /// Only a configuration that has not started has the mount.
+    pub is_planned: bool,
+    /// Result of [`without_copy`].
+    pub without_copy: usize,
 }
 
 /// Protection of one piece of data.
@@ -75,7 +82,14 @@ pub fn protection<'a>(
 ) -> BTreeMap<String, Protection<'a>> {
     let mut all: BTreeMap<String, Protection<'a>> = BTreeMap::new();
     for service in services.filter(|service| state.stays(service)) {
-        add_uses(state, observed, service, &mut all);
+        add_uses(
+            state,
+            observed,
+            service,
+            all_sources(state, service),
+            &mut all,
+        );
+        add_unnamed(state, service, unnamed::paths(state, service), &mut all);
     }
     let policies = policies(state);
     let standbys = policies.values().any(|it| it.standby.is_some());
@@ -143,9 +157,10 @@ fn add_uses<'a>(
     state: &'a State,
     observed: &Observed<'a>,
     service: &'a Service,
+    sources: impl Iterator<Item = Data<'a>>,
     all: &mut BTreeMap<String, Protection<'a>>,
 ) {
-    for data in all_sources(state, service).filter(|data| data.holds_task()) {
+    for data in sources.filter(|data| data.holds_task()) {
         let mut kinds = state
             .nodes()
             .values()
@@ -165,13 +180,13 @@ fn add_uses<'a>(
                 && state
                     .tasks_of_service(service.id)
                     .any(|task| task.node.is_some()));
-        let (own, mount) = (all.entry(data.name).or_default(), data.mount);
+        let (own, mount) = (all.entry(data.name.clone()).or_default(), data.mount);
         own.exists |= exists;
         let path = mount.target.trim_end_matches('/');
         if !own
             .uses
             .iter()
-            .any(|it| it.service.id == service.id && it.path == path)
+            .any(|it| it.service.id == service.id && it.path == path && !it.is_planned)
         {
             let options = &mount.options;
             own.uses.push(Use {
@@ -184,10 +199,20 @@ fn add_uses<'a>(
                     && options.subpath.is_none()
                     && options.driver_opts.is_empty()
                     && !mount.has_plugin(),
+                is_planned: false,
+                without_copy: without_copy(state, observed, service, &data),
             });
         }
     }
-    for path in unnamed::paths(state, service) {
+}
+
+fn add_unnamed<'a>(
+    state: &State,
+    service: &'a Service,
+    paths: BTreeSet<&'a str>,
+    all: &mut BTreeMap<String, Protection<'a>>,
+) {
+    for path in paths {
         let own = Protection {
             uses: vec![Use {
                 service,
@@ -195,6 +220,8 @@ fn add_uses<'a>(
                 subpath: None,
                 writes: true,
                 is_seeded: false,
+                is_planned: false,
+                without_copy: 0,
             }],
             is_unnamed: true,
             exists: has_slot_files(state, service.id)

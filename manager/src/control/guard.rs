@@ -174,7 +174,15 @@ fn judge_data(
             after.assume_updated(*id);
         }
     }
-    verdict.exclusive = make_exclusive(before, &after, scope, ops)?;
+    let is_of_nodes = |op: &Op| {
+        matches!(
+            op,
+            Op::UpdateNode { .. } | Op::RemoveNode(_) | Op::PutVolume(_)
+        )
+    };
+    if !ops.iter().all(is_of_nodes) {
+        verdict.exclusive = make_exclusive(before, &after, scope, ops)?;
+    }
     let staying = scope
         .services(&after)
         .filter(|service| after.stays(service));
@@ -226,6 +234,12 @@ fn judge_data(
         },
         verdict.is_release,
     );
+    // The data of a removed node has its own remarks and findings.
+    if after.nodes().len() < before.nodes().len() {
+        verdict
+            .changes
+            .retain(|change| change.kind == Kind::NoFailover);
+    }
     Ok(())
 }
 

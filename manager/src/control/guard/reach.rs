@@ -3,7 +3,7 @@
 use api::model::{RecordContent, RecordKind, Release, ServiceId, ServiceSpec, Stack};
 use api::state::{Op, State};
 use scheduler::volumes::Scope;
-use scheduler::volumes::protection::may_have_data;
+use scheduler::volumes::protection::{departure, may_have_data};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects that a transaction affects directly.
@@ -42,7 +42,11 @@ impl<'a> Reach<'a> {
                 }
             }
             Op::RemoveRecord(key) => self.add_record(key.kind, &key.name),
-            Op::UpdateNode { .. } | Op::RemoveNode(_) | Op::PutVolume(_) => {}
+            Op::UpdateNode { .. } | Op::RemoveNode(_) => {
+                self.affected.extend(state.services().keys())
+            }
+            // The user has named this volume. On its way to another node, it takes its services from their other data.
+            Op::PutVolume(volume) => self.data.extend(departure(volume).map(|_| &*volume.name)),
             // These take nothing away.
             Op::CreateCluster(_)
             | Op::CreateNode(_)

@@ -751,3 +751,35 @@ fn a_deploy_after_a_failed_one_is_compared_with_the_task_that_runs() {
         assert_eq!(said.len(), count, "{said:?}");
     }
 }
+
+#[test]
+fn a_label_a_drain_or_a_removal_that_ends_a_failover_is_said() {
+    for kind in ["label", "drain", "removal"] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&edited(file("shop_db", "shop_db", standby()), |spec| {
+            spec.template.placement.constraints = vec!["node.labels.disk!=slow".parse().unwrap()];
+        }));
+        let (state, mut counts) = (cluster.state.clone(), Vec::new());
+        for node in state
+            .nodes()
+            .values()
+            .filter(|node| state.tasks_of_node(node.id).next().is_none())
+        {
+            let mut spec = node.spec.clone();
+            match kind {
+                "label" => spec.labels.extend([("disk".into(), "slow".into())]),
+                _ => spec.availability = Availability::Drain,
+            }
+            let said = cluster.change(vec![match kind {
+                "removal" => Op::RemoveNode(node.id),
+                _ => Op::UpdateNode {
+                    id: node.id,
+                    spec,
+                    at_revision: node.meta.revision,
+                },
+            }]);
+            counts.push((said.len(), cluster.findings().len()));
+        }
+        assert_eq!(counts, [(0, 0), (1, 1)], "{kind}");
+    }
+}

@@ -135,8 +135,9 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
     let tasks = state
         .tasks_of_node(last.from)
         .filter(|task| task.is_running() && group.services.contains_key(&*task.service_name));
+    // The guard names these files when a move begins.
     let notes = tasks
-        .filter(|task| !task.status.slot_data.is_empty())
+        .filter(|task| last.promotion.is_some() && !task.status.slot_data.is_empty())
         .map(|task| left_behind(task));
     Ok(MoveStatus {
         state: Some(last.into()),

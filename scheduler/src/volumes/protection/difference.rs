@@ -6,8 +6,9 @@ use super::{Protection, Use};
 use crate::volumes::backups::current_copies;
 use crate::volumes::{Observed, SlotRef, note_use, unnamed};
 use api::model::{
-    DataChange, DataChangeKind as Kind, Failover, Node, NodeId, Service, ServiceId, TaskId,
-    TaskState, Timestamp, VolumeUser, covering_volume, data_title, is_folder, unnamed_name,
+    Availability, ClusterVolume, DataChange, DataChangeKind as Kind, Failover, Node, NodeId,
+    PathKind, Service, ServiceId, TaskId, TaskState, Timestamp, VolumeUser, covering_volume,
+    data_title, is_folder, split_slot, unnamed_name,
 };
 use api::state::State;
 use api::text::few;
@@ -479,7 +480,43 @@ fn unmounted(
     )
 }
 
-/// Judges constraints and new mounts that lead a service away from the node with its data. A task waits for its own folders and
+/// Returns the node from which a move or a restore is taking a volume.
+#[must_use]
+pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
+    let restored = || {
+        volume
+            .restoring()
+            .and_then(|restore| restore.from.filter(|from| *from != restore.to))
+    };
+    volume.moving().map(|moving| moving.from).or_else(restored)
+}
+
+/// Judges a drain that lets a service continue with the folder of the same path on another node.
+fn of_drain(
+    [before, after]: [Side<'_, '_>; 2],
+    name: &str,
+    used: &Use<'_>,
+) -> Option<(Kind, String)> {
+    let is_drained = |side: Side<'_, '_>, id| {
+        side.state
+            .nodes()
+            .get(&id)
+            .is_some_and(|node| node.spec.availability == Availability::Drain)
+    };
+    let (folder, service) = (before.observed.volumes.get(name)?, &used.service.spec.name);
+    let (_, home) = folder.homes().find(|(slot, node)| {
+        split_slot(slot).0 == service && is_drained(after, *node) && !is_drained(before, *node)
+    })?;
+    let mut others = after.state.nodes().values().filter(|node| node.id != home);
+    others.find(|node| node.description.paths.get(name) == Some(&PathKind::Folder))?;
+    let text = format!(
+        "service {service} may continue with another node's files in folder {name}; its data stays on {}",
+        folder.copy_on(home)?.hostname
+    );
+    Some((Kind::Replaced, text))
+}
+
+/// Judges constraints, labels, moves and new mounts that lead a service away from the node with its data. A task waits for its own folders and
 /// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
 fn of_placement(
     [before, after]: [Side<'_, '_>; 2],
@@ -488,7 +525,7 @@ fn of_placement(
 ) -> Option<(Kind, String)> {
     let has_successor = is_folder(name) && was.id != now.service.id;
     if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
-        return None;
+        return of_drain([before, after], name, now);
     }
     let suits = |service, node: &Node| crate::meets_constraints(node, service);
     let had = |name: &str| {
@@ -523,7 +560,23 @@ fn of_placement(
     let may_be_pulled =
         old.is_unnamed && before.state.nodes().len() > 1 && added.iter().any(is_shared);
     let must_leave = |node: &Node| {
-        is_pulled_from(node) || !suits(now.service, node) && (has_successor || suits(was, node))
+        let is_moved = |side: Side<'_, '_>| {
+            let mut own = side
+                .data
+                .iter()
+                .filter(|(_, data)| data.uses.iter().any(|used| used.service.id == was.id));
+            own.any(|(name, _)| {
+                side.observed.volumes.get(name).and_then(departure) == Some(node.id)
+            })
+        };
+        let next = after
+            .state
+            .nodes()
+            .get(&node.id)
+            .map_or(node, AsRef::as_ref);
+        is_pulled_from(node)
+            || (is_moved(after) && !is_moved(before))
+            || !suits(now.service, next) && (has_successor || suits(was, node))
     };
     let copies = before
         .observed

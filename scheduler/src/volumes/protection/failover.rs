@@ -6,8 +6,8 @@ use crate::volumes::standby::{Set, promote};
 use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
 use api::message;
 use api::model::{
-    ClusterVolume, Failover, Message, Node, NodeState, Role, Service, StandbyState, Task,
-    Timestamp, VolumeCopy, rank, split_slot,
+    Availability, ClusterVolume, Failover, Message, Node, NodeState, Role, Service, StandbyState,
+    Task, Timestamp, VolumeCopy, rank, split_slot,
 };
 use api::state::State;
 
@@ -22,7 +22,7 @@ pub enum Obstacle<'a> {
     NotExclusive(&'a Task),
     /// The next replica of this service gets its own copy.
     Replicas(&'a Service),
-    /// The constraints of the services exclude all other nodes.
+    /// The constraints of the services exclude all other active nodes.
     NoNode,
 }
 
@@ -65,7 +65,7 @@ impl Obstacle<'_> {
                 "run one replica, or add {{{{.Task.Slot}}}} to the volume's name"
             ),
             (Self::NoNode, _) => {
-                message!("no other node meets the constraints of its services"; "let a second node meet them")
+                message!("no other node is active and meets the constraints of its services"; "let a second node run them")
             }
         }
     }
@@ -113,12 +113,8 @@ pub fn obstacles<'a>(
             .flat_map(ConstraintFilter::of)
             .all(|filter| filter.matches(node))
     };
-    let mut others = state
-        .nodes()
-        .values()
-        .filter(|node| node.id != set.home)
-        .peekable();
-    if others.peek().is_some() && !others.any(|node| suits(node)) {
+    let mut others = state.nodes().values().filter(|node| node.id != set.home);
+    if !others.any(|node| node.spec.availability == Availability::Active && suits(node)) {
         found.push(Obstacle::NoNode);
     }
     found

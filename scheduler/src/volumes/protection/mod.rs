@@ -10,7 +10,7 @@ mod failover;
 mod lasting;
 mod slots;
 
-pub use difference::{Side, anticipate, difference};
+pub use difference::{Side, anticipate, departure, difference};
 pub use failover::{Fate, Obstacle, fate, obstacles};
 pub use lasting::lasts;
 pub use slots::{as_next, as_running, without_copy};

@@ -111,6 +111,15 @@ impl<'a> Cluster<'a> {
             tasks.any(|task| task.is_running() && task.node != Some(node.id))
         };
         let mut stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
+        // After a drain these may take another node's folder, and after a loss they wait.
+        let held = self
+            .observed
+            .writers_of_folders(node)
+            .map(|service| &service.spec);
+        let held = held.filter(|spec| {
+            spec.mode.replicas() > Some(0) && !spec.job && !spec.template.placement.ignore_volumes
+        });
+        stops.extend(held.map(|spec| spec.name.as_str()));
         stops.retain(|name| !losses.continuing.contains(name) && !runs_elsewhere(name));
         let mut unsure = half_updated(state, node);
         unsure.retain(|name| !stops.contains(name) && !runs_elsewhere(name));

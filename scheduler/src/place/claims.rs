@@ -11,7 +11,7 @@ use crate::volumes::{Data, SlotRef, is_shared_by_plugin, loss_cure, replicas_sha
 use api::message;
 use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_0_2_PRE, Message, NodeId, NodeState, PathKind,
+    Availability, ClusterVolume, CopyState, LEVEL_0_2_PRE, Message, NodeId, NodeState, PathKind,
     REPORTED_PATHS_MAX, Service, VolumeCopy, data_title, is_folder, split_slot,
 };
 use std::collections::BTreeSet;
@@ -298,7 +298,7 @@ impl<'a> Claims<'a> {
 type Found<'s> = Option<(BTreeSet<NodeId>, &'s str)>;
 
 /// Returns the nodes on which a task finds the data of a copy. A folder may also be on other nodes: on a network file
-/// system, or copied by the user for the time after a drain or a loss.
+/// system, or copied by the user for the time after a drain or a removal. A loss alone is no request to use other files.
 fn nodes_with(
     view: &ClusterView<'_>,
     name: &str,
@@ -314,6 +314,7 @@ fn nodes_with(
         .and_then(|at| view.nodes.get(at as usize));
     let has_left =
         own.is_none_or(|own| matches!(own.condition, Condition::Drained | Condition::Lost));
+    let is_given_up = own.is_none_or(|own| own.node.spec.availability == Availability::Drain);
     let is_shared =
         own.is_some_and(|own| own.node.description.paths.get(name) == Some(&PathKind::Shared));
     let others = view
@@ -321,7 +322,7 @@ fn nodes_with(
         .iter()
         .filter(|other| match other.node.description.paths.get(name) {
             Some(PathKind::Shared) => has_left || is_shared,
-            Some(kind) => has_left && kind.has_content() && is_usable(other.node.id),
+            Some(kind) => has_left && is_given_up && kind.has_content() && is_usable(other.node.id),
             None => false,
         });
     nodes.extend(others.map(|other| other.node.id));

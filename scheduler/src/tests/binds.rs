@@ -75,3 +75,14 @@ fn replicas_write_a_folder_on_each_node_and_read_one_where_it_is() {
     let (cluster, service) = deploy(3, true, [Missing, Folder, Missing]);
     assert_eq!(cluster.nodes_of(service), [2, 2, 2]);
 }
+
+#[test]
+fn a_task_waits_for_the_folder_of_a_lost_node_until_that_is_drained() {
+    let (mut cluster, service) = deploy(1, false, [Missing, Missing, Folder]);
+    report(&mut cluster, [Folder, Missing, Folder]);
+    down(&mut cluster, 3);
+    assert_eq!(cluster.nodes_of(service), [3]);
+    cluster.set_availability(NodeId(3), Availability::Drain);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [1]);
+}

@@ -34,7 +34,7 @@ pub struct Observed<'a> {
 
 impl<'a> Observed<'a> {
     /// Returns the services that write a folder which only this node has.
-    pub(crate) fn writers_of_folders(&self, node: &Node) -> impl Iterator<Item = &'a Service> {
+    pub fn writers_of_folders(&self, node: &Node) -> impl Iterator<Item = &'a Service> {
         let folders = self.volumes.values().filter(|it| {
             is_folder(&it.name) && node.description.paths.get(&it.name) != Some(&PathKind::Shared)
         });

@@ -96,6 +96,9 @@ fn observe_part<'a>(
         for task in tasks.into_iter().chain(assigned) {
             note_task(state, &mut volumes, task);
         }
+        for task in last_users(state, service, |_| state.level() >= LEVEL_0_2_PRE) {
+            note_orphan(state, &mut volumes, task);
+        }
     }
     for node in state.nodes().values() {
         for name in node
@@ -225,6 +228,47 @@ fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
                 is_retired: false,
             };
             note_use(volumes, &data.name, slot.name(), node, user);
+        }
+    }
+}
+
+/// Records the named volumes of a task whose node was removed before a pass could store them.
+fn note_orphan(state: &State, volumes: &mut Volumes, task: &Task) {
+    let removed = task
+        .node
+        .filter(|id| !state.nodes().contains_key(id) && task.status.state != TaskState::Rejected);
+    let Some((node, slot)) = removed.and_then(|node| Some((node, SlotRef::of_task(state, task)?)))
+    else {
+        return;
+    };
+    // Only the node could tell a folder from a file.
+    let is_local = |name: &str| {
+        !is_folder(name) && state.nodes().values().all(|other| is_data_on(other, name))
+    };
+    for data in slot.data().filter(|data| is_local(&data.name)) {
+        let (volume, at) = (entry(volumes, &data.name), task.meta.created_at);
+        if volume
+            .users
+            .get(&slot.name())
+            .is_some_and(|last| last.home().is_some() || last.task_created_at >= at)
+        {
+            continue;
+        }
+        let user = VolumeUser {
+            node: Some(node),
+            task: task.id,
+            task_created_at: at,
+            is_retired: false,
+        };
+        volume.users.insert(slot.name(), user);
+        if volume.copy_on(node).is_none() {
+            volume.copies.push(VolumeCopy {
+                id: None,
+                node,
+                hostname: node.to_string(),
+                state: CopyState::Missing,
+                used_at: at,
+            });
         }
     }
 }

@@ -21,10 +21,6 @@ macro_rules! exceptions {
 }
 
 exceptions! {
-    /// Tasks find their data, and containers the last write: a node was removed after it got a slot's first task with a
-    /// volume, and before the next scheduling pass had stored that. The removal ends the task, so nothing records its node.
-    NodeRemovedBeforeNextPass,
-
     /// Slots run once: a task's node was marked as down or removed. The managers can't stop the task, and replace it.
     ReplacedOnLostNode,
     /// Slots run once: a node restarted a task without a manager, because the acknowledgement of its end was lost.

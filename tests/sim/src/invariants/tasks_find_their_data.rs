@@ -7,28 +7,19 @@
 //! gives the slots the new node.
 //! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
-use super::{Exception, Excused, Invariant};
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use crate::stacks;
-use api::model::{
-    ClusterVolume, LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskId, TaskState,
-};
-use api::state::{Event, Op, State as Cluster};
-use scheduler::Decision;
+use api::model::{LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskId, TaskState};
+use api::state::{Event, State as Cluster};
 use std::collections::BTreeMap;
 
 /// Node on which a slot has a volume.
 #[derive(Debug)]
 struct Home {
     node: NodeId,
-    /// Revision of the state from which it counts.
-    since: u64,
     /// The slot's first task with the volume, until a container starts.
     first: Option<TaskId>,
-    /// True once a pass has found it stored, or has failed to propose that.
-    is_due: bool,
-    /// True if the node was removed before it was due.
-    is_excused: bool,
 }
 
 #[derive(Debug, Default)]
@@ -47,11 +38,8 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
-        excused: &mut Excused,
+        _: &mut Excused,
     ) -> Result<(), String> {
-        if let Observation::Decided { state, decision } = observation {
-            self.pass(state, decision);
-        }
         if let Observation::ContainerStarted { task, .. } = observation {
             for home in self.homes.values_mut() {
                 home.first.take_if(|first| first == task);
@@ -73,22 +61,14 @@ impl Invariant for State {
                             .as_ref()
                             .is_some_and(|new| is_wanted(new, *slot, volume))
                 }),
-                Event::Node(id, _, None) => {
-                    for ((.., name), home) in self.homes.iter_mut().filter(|(_, it)| it.node == *id)
-                    {
-                        let stored = state.volumes().get(name.as_str());
-                        home.is_excused =
-                            !home.is_due && !stored.is_some_and(|it| has_slot(it, *id));
-                    }
-                }
-                Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new, excused)?,
+                Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
                     let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);
                     let restored = crate::standby::restored(old.as_deref(), new).map(|it| it.to);
                     if let Some(to) = moved.or(restored) {
                         let homes = self.homes.iter_mut();
                         for (_, home) in homes.filter(|((.., name), _)| *name == new.name) {
-                            (home.node, home.is_excused) = (to, false);
+                            home.node = to;
                         }
                     }
                 }
@@ -100,26 +80,7 @@ impl Invariant for State {
 }
 
 impl State {
-    /// Ends the time in which the removal of a node excuses the loss of a home.
-    fn pass(&mut self, state: &Cluster, decision: &Decision) {
-        for ((.., name), home) in &mut self.homes {
-            if home.is_due || state.revision() < home.since {
-                continue;
-            }
-            let stored = state.volumes().get(name.as_str());
-            let mut ops = decision.transactions.iter().flat_map(|it| &it.ops);
-            home.is_due = stored.is_some_and(|it| has_slot(it, home.node))
-                || !ops.any(|op| matches!(op, Op::PutVolume(it) if it.name == *name && has_slot(it, home.node)));
-        }
-    }
-
-    fn task(
-        &mut self,
-        state: &Cluster,
-        old: Option<&Task>,
-        new: &Task,
-        excused: &mut Excused,
-    ) -> Result<(), String> {
+    fn task(&mut self, state: &Cluster, old: Option<&Task>, new: &Task) -> Result<(), String> {
         let (Some(node), Some(template), Some(service)) = (
             new.node,
             state.template(new),
@@ -149,15 +110,12 @@ impl State {
                     false
                 }
                 Some(home) if is_placed => {
-                    if !excused.by(Exception::NodeRemovedBeforeNextPass, home.is_excused) {
-                        return Err(format!(
-                            "task {} gets node {node}, but its predecessor had volume {} on node {}",
-                            new.name(),
-                            key.2,
-                            home.node
-                        ));
-                    }
-                    true
+                    return Err(format!(
+                        "task {} gets node {node}, but its predecessor had volume {} on node {}",
+                        new.name(),
+                        key.2,
+                        home.node
+                    ));
                 }
                 // A replaced task may report its start after the volume has continued elsewhere.
                 Some(_) => has_started && new.desired == TaskState::Running,
@@ -166,20 +124,13 @@ impl State {
             if is_home {
                 let home = Home {
                     node,
-                    since: state.revision(),
                     first: (!has_started).then_some(new.id),
-                    is_due: false,
-                    is_excused: false,
                 };
                 self.homes.insert(key, home);
             }
         }
         Ok(())
     }
-}
-
-fn has_slot(volume: &ClusterVolume, node: NodeId) -> bool {
-    volume.slots_on(node).next().is_some()
 }
 
 /// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.

@@ -1,12 +1,12 @@
 //! A container finds the last write to each volume of the database, also after a move. After a restore, it finds that of
 //! the snapshot, and no container starts empty while the only restore hasn't succeeded. A promotion may set a volume back.
 
-use super::{Exception, Excused, Invariant};
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use crate::standby::{restored, switched};
 use api::model::{ClusterVolume, NodeId};
 use api::state::Event;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub struct State {
@@ -14,10 +14,6 @@ pub struct State {
     written: BTreeMap<String, u64>,
     /// Node of the last write to each volume that has had one.
     used: BTreeMap<String, NodeId>,
-    /// Copies that the state has had.
-    stored: BTreeSet<(String, NodeId)>,
-    /// Nodes that were removed.
-    removed: BTreeSet<NodeId>,
     /// The same numbers in each snapshot.
     saved: BTreeMap<String, BTreeMap<String, u64>>,
 }
@@ -32,7 +28,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
-        excused: &mut Excused,
+        _: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::DatabaseWritten {
@@ -41,14 +37,9 @@ impl Invariant for State {
                 found,
                 number,
             } => {
-                let before = self.used.insert((*volume).to_owned(), *node);
-                let was_never_stored = before.is_some_and(|it| {
-                    self.removed.contains(&it) && !self.stored.contains(&((*volume).to_owned(), it))
-                });
+                self.used.insert((*volume).to_owned(), *node);
                 let last = self.written.insert((*volume).to_owned(), *number);
-                if let Some(last) = last.filter(|last| last != found)
-                    && !excused.by(Exception::NodeRemovedBeforeNextPass, was_never_stored)
-                {
+                if let Some(last) = last.filter(|last| last != found) {
                     return Err(format!(
                         "node {node} has write {found} of volume {volume}, and the last one is {last}"
                     ));
@@ -63,10 +54,8 @@ impl Invariant for State {
                 ..
             } if first => {
                 for event in events.iter() {
-                    match event {
-                        Event::Volume(_, old, Some(new)) => self.change(old.as_deref(), new),
-                        Event::Node(id, _, None) => drop(self.removed.insert(*id)),
-                        _ => {}
+                    if let Event::Volume(_, old, Some(new)) = event {
+                        self.change(old.as_deref(), new);
                     }
                 }
             }
@@ -78,9 +67,6 @@ impl Invariant for State {
 
 impl State {
     fn change(&mut self, old: Option<&ClusterVolume>, new: &ClusterVolume) {
-        let copies = new.copies.iter();
-        self.stored
-            .extend(copies.map(|copy| (new.name.clone(), copy.node)));
         if switched(old, new).is_some_and(|last| last.promotion.is_some()) {
             self.written.remove(&new.name);
         }

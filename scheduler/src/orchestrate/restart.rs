@@ -9,7 +9,8 @@ use api::model::{
 use support::Backoff;
 
 /// Delays of the restarts after quick ends.
-const BACKOFF: Backoff = Backoff::ms(100, 5_000);
+const BACKOFF: Backoff = Backoff::ms(100, DELAY_MS_MAX);
+pub(super) const DELAY_MS_MAX: u64 = 5_000;
 /// Number of quick ends in a row that reach the greatest delay: 100, 200, 400, 800, 1600, 3200, 5000.
 const BACKOFF_STEPS: usize = 7;
 /// A task that lived this long, ms, resets the backoff.

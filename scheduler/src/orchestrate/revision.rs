@@ -153,6 +153,20 @@ fn restart_of(spec: &ServiceSpec, tasks: &[TaskView<'_>], now: Timestamp) -> Res
     }
 }
 
+/// Returns the longest delay if nodes reject both revisions in turn. The slot's history is then too short for a backoff.
+fn after_rejections(
+    all: &[TaskView<'_>],
+    proven: &[TaskView<'_>],
+    now: Timestamp,
+) -> Option<Restart> {
+    let last = all.first().filter(|last| last.is_current)?;
+    let mut tasks = proven.get(..2)?.iter().chain([last]);
+    let ended_at = TaskEnd::of(last.task, true, false, now)?.at;
+    let due = ended_at.plus_ms(restart::DELAY_MS_MAX);
+    (tasks.all(|t| t.task.status.state == TaskState::Rejected) && (ended_at..due).contains(&now))
+        .then_some(Restart::At(due))
+}
+
 /// Plans a slot in which nothing runs. `request` is for the current revision. Returns true if the slot has or requests a task.
 pub(super) fn plan_slot<'a>(
     slot: &Slot<'_, 'a>,
@@ -186,7 +200,9 @@ pub(super) fn plan_slot<'a>(
     let is_patient = request.is_update && !fallback.waits && now < patient_until;
     if prefers_proven || fallback.current.paused().is_some() || !(own.is_empty() || is_patient) {
         let at = if prefers_proven { 0 } else { choices.len() };
-        choices.insert(at, (proven, restart_of(&fallback.proven.spec, &own, now)));
+        let restart = after_rejections(&placed, &own, now)
+            .unwrap_or_else(|| restart_of(&fallback.proven.spec, &own, now));
+        choices.insert(at, (proven, restart));
     }
     let mut due = Vec::new();
     for (attempt, restart) in choices {

@@ -4,7 +4,7 @@ use super::{OLD_MANAGER, Plan};
 use crate::findings::backups;
 use api::message;
 use api::model::{KeptPolicy, LEVEL_0_2, StackSpec, VolumePolicy};
-use api::state::State;
+use api::state::{Op, State};
 use scheduler::volumes::policies_of_stack;
 use std::collections::BTreeSet;
 
@@ -67,7 +67,12 @@ impl Plan {
                 .into_iter()
                 .map(Into::into),
         );
-        let (problems, notes) = backups::of_deploy(&self.state, spec);
+        // The backups have to work once the removed services are gone.
+        let mut later = Self::new(&self.state, self.at, false);
+        for leaving in &self.leaving {
+            later.push(Op::RemoveService(leaving.service));
+        }
+        let (problems, notes) = backups::of_deploy(&later.state, spec);
         self.problems.extend(problems);
         self.reply.add_remarks(notes);
     }

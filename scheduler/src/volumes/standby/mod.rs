@@ -109,11 +109,27 @@ impl<'a> Set<'a> {
         }
         let mut guarded = group.volumes.clone();
         guarded.retain(|name| policies.contains_key(name));
-        let own = guarded.iter().filter_map(|name| policies.get(name));
+        // A volume that no task has created yet already protects the others of its service.
+        let mounted = group
+            .services
+            .values()
+            .flat_map(|service| service.spec.plain_volumes());
+        let awaited = mounted.filter(|name| {
+            observed
+                .volumes
+                .get(*name)
+                .is_none_or(|own| own.copies.is_empty())
+        });
+        let own = guarded
+            .iter()
+            .map(String::as_str)
+            .chain(awaited)
+            .filter_map(|name| policies.get(name));
+        let policy = own.copied().reduce(StandbyPolicy::merge);
         let set = Self {
             group,
             home,
-            policy: own.copied().reduce(StandbyPolicy::merge),
+            policy,
             guarded,
         };
         let known = state.nodes().get(&home).map(|node| &node.description);

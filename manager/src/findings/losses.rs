@@ -1,16 +1,16 @@
 //! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
 
 use api::model::{
-    Command, CopyState, Cure, Failover, Finding, FindingKind, Message, Node, NodeState, PathKind,
-    Role, Service, Severity, Subject, Timestamp, data_title, is_folder, seconds_text,
+    Command, CopyState, Cure, Failover, Finding, FindingKind, KeptPolicy, Message, Node, NodeState,
+    PathKind, Role, Service, Severity, Subject, Timestamp, data_title, is_folder, seconds_text,
 };
 use api::state::State;
 use api::text::{ago, few, plural};
 use api::{advice, message};
-use scheduler::volumes::backups::current_copies;
+use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::protection::{Fate, Protection, fate, protection};
 use scheduler::volumes::standby::{Set, sets};
-use scheduler::volumes::{Observed, SlotRef, observe, plugin_of, policies};
+use scheduler::volumes::{Observed, SlotRef, is_giving_up, observe, plugin_of, policies};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ADD_STANDBY: &str =
@@ -262,6 +262,13 @@ impl<'a> Cluster<'a> {
                         .into()
                 }
                 Fate::Standby { .. } => {
+                    // A policy that has left its file ends with the last task that writes the volume.
+                    let ends = |name: &str| {
+                        let mut writers = writers(observed, name).into_iter();
+                        state.record::<KeptPolicy>(name).is_some()
+                            && writers.all(|writer| is_giving_up(state, writer, name))
+                    };
+                    let set = set.filter(|set| !ends(set.name()));
                     losses
                         .continuing
                         .extend(set.iter().flat_map(|set| set.group.services.keys()));

@@ -137,7 +137,8 @@ impl<'a> Demand<'a> {
 }
 
 /// Returns true if only the earlier tasks of one of [`Demand::services`] mount the data.
-pub(crate) fn is_giving_up(state: &State, user: &Service, name: &str) -> bool {
+#[must_use]
+pub fn is_giving_up(state: &State, user: &Service, name: &str) -> bool {
     let stored = state.services().get(&user.id).map(AsRef::as_ref);
     stored.is_some_and(|it| {
         !std::ptr::eq(it, user) && all_sources(state, it).all(|data| data.name != name)

@@ -28,8 +28,7 @@ pub mod standby;
 pub(crate) mod unnamed;
 
 pub use crate::place::Absence;
-pub use demand::Demand;
-pub(crate) use demand::is_giving_up;
+pub use demand::{Demand, is_giving_up};
 pub use forget::{after_recovery, forget, source_of_move};
 pub use hidden::hidden_data;
 pub use mounts::writes_remotely;

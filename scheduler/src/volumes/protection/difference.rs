@@ -30,6 +30,9 @@ pub struct Side<'s, 'a> {
     pub data: &'s All<'a>,
 }
 
+/// Task of the copies that [`anticipate`] adds.
+pub(super) const NO_TASK: TaskId = TaskId(0);
+
 /// Adds the copies that the next tasks of `services` will create beside their other data. Backups and standbys then have
 /// the extent that they will have after the update.
 pub fn anticipate<'a>(
@@ -58,7 +61,7 @@ pub fn anticipate<'a>(
         };
         let user = VolumeUser {
             node: Some(node.id),
-            task: TaskId(0),
+            task: NO_TASK,
             task_created_at: Timestamp::default(),
             is_retired: false,
         };
@@ -89,7 +92,7 @@ pub fn difference<'a>(
     for (name, old) in before
         .data
         .iter()
-        .filter(|(_, old)| old.exists && old.is_written())
+        .filter(|(name, old)| old.exists && (old.is_written() || !is_folder(name)))
     {
         let new = after.data.get(name);
         let mut own = Vec::new();
@@ -128,12 +131,17 @@ pub fn difference<'a>(
                 own.extend(of_image(before, after, (name, old), (former, used)));
             }
         }
-        let writer = old.uses.iter().find(|it| it.writes).into_iter();
+        let writer = old
+            .uses
+            .iter()
+            .find(|it| it.writes)
+            .or(old.uses.first())
+            .into_iter();
         let effects = match new {
             None if own.is_empty() && !old.is_unnamed => {
                 vec![unmounted(before, after, (name, old))]
             }
-            Some(new) if new.is_written() => of_protection(name, old, new),
+            Some(new) if new.is_written() && old.is_written() => of_protection(name, old, new),
             _ => Vec::new(),
         };
         own.extend(
@@ -154,6 +162,7 @@ pub fn difference<'a>(
                 .filter_map(|used| of_replicas(before, name, used)),
         );
     }
+    let policies = crate::volumes::policies(before.state);
     // A policy returns with its volume, and may not suit the new writers.
     for (name, new) in after.data.iter().filter(|(name, it)| {
         it.exists && before.data.get(*name).is_none_or(|old| !old.is_written())
@@ -169,6 +178,18 @@ pub fn difference<'a>(
                 used,
                 format!("{} gets no more backups: {problem}", data_title(name)),
             ));
+        } else if let Some((policy, used)) =
+            policies.get(name).zip(new.uses.iter().find(|it| it.writes))
+            && before.state.writers_of(name).next().is_some()
+        {
+            // A service that is leaving has kept the policy in force.
+            let old = Protection {
+                backup: policy.backup.as_ref(),
+                standby: policy.standby,
+                ..Protection::default()
+            };
+            let effects = of_protection(name, &old, new).into_iter();
+            found.extend(effects.map(|(kind, text)| change(kind, name, used, text)));
         }
     }
     found.extend(deleted_elsewhere(before.state, &found));
@@ -320,7 +341,7 @@ fn of_image<'a>(
         data_title(name)
     };
     let text = format!(
-        "service {} may start without {title} at {}: its image now keeps its data at {path}, in an anonymous volume without backups",
+        "service {} may start without {title} at {}, because its image now keeps its data at {path}, in an anonymous volume without backups",
         used.service.spec.name, used.path
     );
     (last.pinned_image != next.pinned_image).then(|| {
@@ -550,12 +571,13 @@ fn of_placement(
         let mut copies = added.iter().map(copies_of);
         copies.any(|all| !all.is_empty() && all.iter().all(|(_, it)| it.node != node.id))
     };
-    // The first of its services to get a node decides where a new volume is.
+    // The first of its services to get a node decides where a new volume is. Of several copies, a slot may get any.
     let is_shared = |name: &String| {
         let uses = after.data.get(name).map_or(&[][..], |it| &it.uses);
         !is_folder(name)
             && copies_of(name).is_empty()
             && uses.iter().any(|it| it.service.id != now.service.id)
+            || copies_of(name).len() > 1
     };
     let may_be_pulled =
         old.is_unnamed && before.state.nodes().len() > 1 && added.iter().any(is_shared);
@@ -620,6 +642,12 @@ fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<
     let (title, mut found) = (data_title(name), Vec::new());
     if old.backup.is_some() && new.backup.is_none() {
         let reason = new.backup_problem.as_ref().map(|it| format!(": {it}"));
+        let reason = reason.or_else(|| {
+            Some(format!(
+                " until a task has created volume {}",
+                new.backup_awaits.as_ref()?
+            ))
+        });
         found.push((
             Kind::NoBackup,
             format!("{title} gets no more backups{}", reason.unwrap_or_default()),

@@ -58,6 +58,8 @@ pub struct Protection<'a> {
     pub backup: Option<&'a BackupPolicy>,
     /// Reason why its own backups can't work.
     pub backup_problem: Option<String>,
+    /// Volume whose backups will include the data, once a task has created it.
+    pub backup_awaits: Option<String>,
     /// The user has written `x-backup: false`.
     pub is_waived: bool,
     /// Policy of the standbys that include the data.
@@ -135,8 +137,16 @@ pub fn protection<'a>(
                     .into_keys(),
             );
         }
-        for name in covered {
-            all.entry(name).and_modify(|own| own.backup = Some(backup));
+        let mut users = volume.into_iter().flat_map(|volume| volume.users.values());
+        let is_anticipated = users.any(|user| user.task == difference::NO_TASK);
+        for other in covered {
+            match all.get_mut(&other) {
+                Some(own) if is_anticipated && other != *name => {
+                    own.backup_awaits = Some(name.clone())
+                }
+                Some(own) => own.backup = Some(backup),
+                None => {}
+            }
         }
     }
     for set in sets.iter().filter(|set| set.policy.is_some()) {

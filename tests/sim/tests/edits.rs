@@ -3,6 +3,10 @@
 use sim::edits::{self, Counts};
 
 const HISTORIES: u64 = 150;
+/// Seeds of rare histories that have found a fault.
+const RARE: [u64; 12] = [
+    12407, 12979, 13672, 14774, 16136, 17655, 18750, 19202, 19963, 30131, 30207, 30222,
+];
 /// Steps and checks that these histories must have, so that they can't pass without testing anything.
 const KINDS: &[&str] = &[
     "check: a command blocked no deploy",
@@ -18,9 +22,11 @@ const KINDS: &[&str] = &[
     "check: a standby returned with its volume",
     "check: a standby that can't fail over had the data",
     "check: backups returned with their volume",
+    "check: data that an image has left was named",
     "check: data without a name that was left behind was named",
     "check: deleted data was named",
     "check: replaced data was named",
+    "check: the end of a failover was named",
     "check: the end of a standby was named",
     "check: the end of backups was named",
     "check: the same file changed nothing",
@@ -40,9 +46,13 @@ const KINDS: &[&str] = &[
     "edit: rename a service",
     "edit: rename a volume",
     "step: bad release",
+    "step: drain nodes",
+    "step: label nodes",
     "step: lose a node",
+    "step: move a volume",
     "step: remove a service by hand",
     "step: remove a stack",
+    "step: restore a volume",
     "step: roll a service back",
     "step: roll a stack back",
     "step: run a command",
@@ -53,7 +63,7 @@ const KINDS: &[&str] = &[
 #[test]
 fn the_first_histories_pass_and_have_each_kind_of_step_and_check() {
     let mut counts = Counts::default();
-    for seed in 1..=HISTORIES {
+    for seed in (1..=HISTORIES).chain(RARE) {
         let outcome = edits::run(seed, false);
         assert!(outcome.fault.is_none(), "{}", edits::report(seed).unwrap());
         counts.merge(&outcome.counts);

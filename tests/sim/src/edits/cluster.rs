@@ -9,6 +9,7 @@ use api::model::{
     NodeSpec, NodeState, NodeStatus, RELEASE_PATIENCE_MS, Repository, Role, Service, ServiceId,
     Task, TaskId, TaskState, TaskStatus, Timestamp,
 };
+use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use manager::decisions::{needed, sweep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub struct Cluster {
     pub containers: BTreeMap<TaskId, Container>,
     /// Data of which the repository has a backup.
     pub saved: BTreeSet<Token>,
+    /// Last snapshot of each volume, with the data of its parts.
+    pub snapshots: BTreeMap<String, (VolumeSnapshot, BTreeMap<String, Option<Token>>)>,
     /// Nodes collect the files of removed services.
     pub collects: bool,
 }
@@ -109,6 +112,7 @@ impl Cluster {
                 .collect(),
             containers: BTreeMap::new(),
             saved: BTreeSet::new(),
+            snapshots: BTreeMap::new(),
             collects: true,
         };
         let mut ops = vec![Op::CreateCluster(Box::new(settings)), Op::RaiseLevel(LEVEL)];
@@ -148,7 +152,12 @@ impl Cluster {
                 is_busy |= self.apply(transaction)?;
             }
             is_busy |= self.run_tasks()?;
-            if is_busy || self.serve_standbys()? || self.collect()? {
+            if is_busy
+                || self.serve_moves()?
+                || self.serve_restores()?
+                || self.serve_standbys()?
+                || self.collect()?
+            {
                 self.describe()?;
                 continue;
             }

@@ -1,7 +1,7 @@
 //! The files of one node. Follows `agent::volumes::{mounts, slots}` and `agent::data_collector`.
 
 use super::FOLDERS;
-use super::file::{IMAGE_VOLUME, STORE_IMAGE};
+use super::file::image_volume;
 use api::model::{
     ContainerSpec, CopyId, MountSource, NodeDescription, PathKind, ServiceId, SlotFiles,
     StandbyReport, Task, Timestamp, VolumeReport, aside_name, aside_origin, unnamed_name,
@@ -44,7 +44,7 @@ pub struct Mounted {
     pub source: Option<String>,
     pub token: Option<Token>,
     pub writes: bool,
-    /// Only the image asks for a volume at the path.
+    /// The image declares the path as its volume, so its program keeps its data there.
     pub is_of_image: bool,
 }
 
@@ -128,8 +128,10 @@ impl Disk {
         let mut slot = self.slots.remove(&key).unwrap_or_default();
         let own = container.mounts.iter();
         let mut all = Vec::from_iter(own.map(|it| (it.target.as_str(), &it.source, !it.read_only)));
-        if container.image.contains(STORE_IMAGE) && all.iter().all(|it| it.0 != IMAGE_VOLUME) {
-            all.push((IMAGE_VOLUME, &MountSource::Anonymous, true));
+        if let Some(path) = image_volume(&container.image)
+            && all.iter().all(|it| it.0 != path)
+        {
+            all.push((path, &MountSource::Anonymous, true));
         }
         let (mut mounted, mut kept) = (Vec::new(), BTreeSet::new());
         for (path, source, writes) in all {
@@ -167,7 +169,7 @@ impl Disk {
                 source,
                 token,
                 writes,
-                is_of_image: container.mounts.iter().all(|it| it.target != path),
+                is_of_image: image_volume(&container.image) == Some(path),
             });
         }
         for path in slot.targets.iter().filter(|it| !kept.contains(it.as_str())) {

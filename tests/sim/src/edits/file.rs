@@ -1,16 +1,38 @@
 //! The Compose file of a stack, its edits, and its text.
 
-use api::model::{StackSpec, is_folder};
+use api::model::{ContainerSpec, PinnedImage, StackSpec, is_folder};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-/// Image that declares a volume at [`IMAGE_VOLUME`]. A tag follows.
+/// Image that declares a volume. A tag follows.
 pub const STORE_IMAGE: &str = "store";
-pub const IMAGE_VOLUME: &str = "/data";
+/// Version of it that has its volume at another path.
+pub const MOVED_IMAGE: &str = "store:18";
 /// Image that no node gets.
 pub const MISSING_IMAGE: &str = "missing:1";
 pub const REPOSITORY: &str = "offsite";
+
+/// Returns the path that an image declares as a volume.
+pub fn image_volume(image: &str) -> Option<&'static str> {
+    let path = if image.ends_with(MOVED_IMAGE) {
+        "/store"
+    } else {
+        "/data"
+    };
+    image.contains(STORE_IMAGE).then_some(path)
+}
+
+/// Resolves the tag of a container, as the leader does before a change.
+pub fn pin(container: &mut ContainerSpec) {
+    container.pinned_image = (container.image != MISSING_IMAGE).then(|| PinnedImage {
+        id: container.image.clone(),
+        volumes: Some(Vec::from_iter(
+            image_volume(&container.image).map(Into::into),
+        )),
+        ..PinnedImage::default()
+    });
+}
 
 /// A mount at some path.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,7 +151,12 @@ impl File {
             read_file: &|_, _| Err(std::io::ErrorKind::NotFound.into()),
             base_dir: Path::new("/project"),
         };
-        let read = compose::read(input).map(|(spec, _)| spec);
+        let read = compose::read(input).map(|(mut spec, _)| {
+            for service in spec.services.values_mut() {
+                pin(&mut service.spec.template.container);
+            }
+            spec
+        });
         read.map_err(|errors| format!("{errors:?} in\n{self}"))
     }
 

@@ -1,6 +1,6 @@
 //! Makes the history of a seed.
 
-use super::file::{Edit, File, Mount, Policy, STORE_IMAGE, Service, Setting};
+use super::file::{Edit, File, MOVED_IMAGE, Mount, Policy, STORE_IMAGE, Service, Setting};
 use super::step::Step;
 use super::{FOLDERS, NODES, STACKS};
 use crate::random::Random;
@@ -39,6 +39,9 @@ pub fn history(seed: u64) -> Vec<Step> {
         }
     }
     steps.push(Step::Lose(it.random.place(NODES)));
+    for _ in 0..3 {
+        steps.extend(it.upkeep());
+    }
     steps
 }
 
@@ -72,6 +75,41 @@ impl Generator {
             84..86 => Step::RemoveService(self.service()),
             86..92 => Step::Command(self.service()),
             _ => Step::Lose(self.random.place(NODES)),
+        }
+    }
+
+    /// Returns the steps of one chore with nodes, volumes or images.
+    fn upkeep(&mut self) -> Vec<Step> {
+        let volumes = Vec::from_iter(
+            self.files
+                .iter()
+                .flat_map(|file| file.volumes.keys().cloned()),
+        );
+        let node = self.random.place(NODES);
+        let nodes = self.pick(&[vec![node], vec![node, (node + 1) % NODES]]);
+        match self.random.below(100) {
+            0..15 if !volumes.is_empty() => vec![Step::Move(self.pick(&volumes), node)],
+            15..35 if !volumes.is_empty() => vec![Step::Restore(
+                self.pick(&volumes),
+                self.pick(&[None, Some(node)]),
+            )],
+            35..50 => vec![self.deploy_with(Setting::Image(MOVED_IMAGE.into()))],
+            50..65 => {
+                let constraint = Setting::Constraint(Some("node.labels.disk != slow".into()));
+                vec![self.deploy_with(constraint), Step::Label(nodes)]
+            }
+            65..80 => vec![Step::Drain(nodes)],
+            _ => vec![self.step()],
+        }
+    }
+
+    fn deploy_with(&mut self, setting: Setting) -> Step {
+        let edit = Edit::Set(self.service(), setting);
+        self.files[self.at].edit(&edit);
+        Step::Deploy {
+            stack: self.file().stack,
+            edits: vec![edit],
+            broken: None,
         }
     }
 

@@ -1,13 +1,16 @@
-//! The leader's jobs for backups and standbys. The product decides which are due; their work on the disks is a model.
+//! The leader's jobs for backups, standbys, moves and restores. The product decides which are due; their work on the disks is a model.
 
 use super::Checked;
 use super::cluster::{Cluster, is_up};
 use super::disk::{Standby, Volume};
 use super::file::REPOSITORY;
 use api::convert;
-use api::model::{Descent, MoveStep, NodeId, VolumeBackup};
+use api::model::{Descent, MoveStep, NodeId, RestoreStep, VolumeBackup};
 use api::proto::standby_change::Action;
+use api::proto::{SnapshotPart, VolumeSnapshot};
+use manager::decisions::{Rules, moves, restores};
 use scheduler::volumes::backups::{Parts, command_service, due, note_success};
+use scheduler::volumes::restores::volumes_of;
 use scheduler::volumes::standby::promote::{self, Request};
 use scheduler::volumes::standby::{self, Set, work};
 use scheduler::volumes::{observe, put};
@@ -57,6 +60,24 @@ impl Cluster {
                 is_dump: !options.dump.is_empty(),
                 ..VolumeBackup::default()
             };
+            let part = |(name, copy): (&String, &String)| SnapshotPart {
+                name: name.clone(),
+                copy: copy.clone(),
+                is_dump: backup.is_dump,
+                ..SnapshotPart::default()
+            };
+            let listed = VolumeSnapshot {
+                id: backup.snapshot.clone(),
+                at: self.now.0,
+                parts: parts.iter().map(part).collect(),
+                repository: REPOSITORY.into(),
+                ..VolumeSnapshot::default()
+            };
+            let tokens = parts
+                .keys()
+                .map(|name| (name.clone(), disk.volumes[name].token));
+            self.snapshots
+                .insert(name.clone(), (listed, tokens.collect()));
             let results = parts.keys().map(|name| {
                 let volume = observed.volumes.get(name);
                 let line = volume.and_then(|it| Some(it.line(it.copy_on(node)?)));
@@ -96,6 +117,61 @@ impl Cluster {
             }
         }
         sent
+    }
+
+    /// Does one job of a move. Returns true if there was any.
+    pub(super) fn serve_moves(&mut self) -> Checked<bool> {
+        let state = &self.state.clone();
+        let Some(job) = moves::Job::due(state, self.now).jobs.into_iter().next() else {
+            return Ok(false);
+        };
+        if let moves::Job::Discard(name, node, id) = &job {
+            let disk = self.disks.entry(*node).or_default();
+            disk.volumes
+                .retain(|own, volume| (own, volume.id) != (name, *id));
+        }
+        for volume in state.volumes().values() {
+            let Some(moving) = volume
+                .moving()
+                .filter(|it| it.step == MoveStep::Finishing && it.promotion.is_none())
+            else {
+                continue;
+            };
+            let token = self.disks[&moving.from].volumes[&volume.name].token;
+            let (disk, id) = (
+                self.disks.entry(moving.to).or_default(),
+                volume.copy_on(moving.to).and_then(|copy| copy.id),
+            );
+            disk.standbys.remove(&volume.name);
+            disk.volumes
+                .extend(id.map(|id| (volume.name.clone(), Volume { id, token })));
+        }
+        Ok(self.describe()? | self.commit(job.complete(&self.state))?)
+    }
+
+    /// Does one job of a restore. Returns true if there was any.
+    pub(super) fn serve_restores(&mut self) -> Checked<bool> {
+        let state = &self.state.clone();
+        let Some(job) = restores::Job::due(state, self.now).jobs.into_iter().next() else {
+            return Ok(false);
+        };
+        let volumes = volumes_of(state.volumes().values().map(AsRef::as_ref), job.0);
+        for (volume, restore) in volumes.filter(|_| job.1 == RestoreStep::Switching) {
+            let saved = self
+                .snapshots
+                .values()
+                .find(|(listed, _)| listed.id == restore.snapshot);
+            let new = Volume {
+                id: restore.copy,
+                token: saved.and_then(|(_, tokens)| tokens[&restore.source]),
+            };
+            let disk = self.disks.entry(restore.to).or_default();
+            if let Some(old) = disk.volumes.insert(volume.name.clone(), new) {
+                disk.set_aside(&volume.name, old, self.now);
+            }
+        }
+        self.describe()?;
+        self.commit(job.complete(&self.state, self.now, &restores::Kept::new()))
     }
 
     /// Does the work for standbys that is due. Returns true if there was any.

@@ -1,6 +1,6 @@
 //! The steps of a history. Each names its objects, so any step can be dropped without changing the others.
 
-use super::file::{Edit, Setting};
+use super::file::{Edit, MOVED_IMAGE, Setting};
 use api::model::is_folder;
 use std::fmt;
 
@@ -31,6 +31,14 @@ pub enum Step {
     Command(String),
     /// A node is lost for some minutes, and returns with its files.
     Lose(usize),
+    /// Gives these nodes the label `disk=slow`, and takes it from the others.
+    Label(Vec<usize>),
+    /// Drains some nodes, and activates them again.
+    Drain(Vec<usize>),
+    /// `volume move`.
+    Move(String, usize),
+    /// `volume restore` of the last snapshot, optionally to a node.
+    Restore(String, Option<usize>),
 }
 
 impl Step {
@@ -49,6 +57,10 @@ impl Step {
             Self::RemoveService(_) => "step: remove a service by hand",
             Self::Command(_) => "step: run a command",
             Self::Lose(_) => "step: lose a node",
+            Self::Label(_) => "step: label nodes",
+            Self::Drain(_) => "step: drain nodes",
+            Self::Move(..) => "step: move a volume",
+            Self::Restore(..) => "step: restore a volume",
         }]
     }
 }
@@ -60,6 +72,9 @@ fn kind_of(edit: &Edit) -> &'static str {
         Edit::RenameService(..) => "edit: rename a service",
         Edit::RenameData(old, _) if is_folder(old) => "edit: rename a folder",
         Edit::RenameData(..) => "edit: rename a volume",
+        Edit::Set(_, Setting::Image(image)) if image == MOVED_IMAGE => {
+            "edit: move an image's volume"
+        }
         Edit::Set(_, Setting::Image(_)) => "edit: change an image",
         Edit::Set(service, Setting::Mount(_, mount)) => match &mount.source {
             None => "edit: mount an anonymous volume",
@@ -103,6 +118,16 @@ impl fmt::Display for Step {
             Self::RemoveService(name) => write!(f, "remove {name} by hand"),
             Self::Command(name) => write!(f, "run a command of {name}"),
             Self::Lose(node) => write!(f, "lose node{} for some minutes", node + 1),
+            Self::Label(nodes) => write!(f, "label only {:?} as slow", hostnames(nodes)),
+            Self::Drain(nodes) => write!(f, "drain and activate {:?}", hostnames(nodes)),
+            Self::Move(name, node) => write!(f, "move {name} to node{}", node + 1),
+            Self::Restore(name, None) => write!(f, "restore {name}"),
+            Self::Restore(name, Some(node)) => write!(f, "restore {name} to node{}", node + 1),
         }
     }
+}
+
+/// Returns the names of the nodes with these indexes.
+pub fn hostnames(nodes: &[usize]) -> Vec<String> {
+    Vec::from_iter(nodes.iter().map(|node| format!("node{}", node + 1)))
 }

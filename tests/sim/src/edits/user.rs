@@ -3,20 +3,20 @@
 use super::checks::releases::{self, Undoable, settings};
 use super::checks::{data, doctor, protection};
 use super::cluster::{Cluster, node_id};
-use super::file::{Edit, File, MISSING_IMAGE, Setting};
-use super::step::{Step, stack_of};
+use super::file::{Edit, File, MISSING_IMAGE, Setting, pin};
+use super::step::{Step, hostnames, stack_of};
 use super::transcript::Transcript;
-use super::{Checked, Counts, Fault, fault};
+use super::{Checked, Counts, Fault, NODES, fault};
 use api::model::{
-    Mount, MountSource, NodeState, Service, ServiceId, ServiceSpec, StackService, UpdateState,
-    UpdateStatus, is_folder,
+    Availability, Mount, MountSource, NodeSpec, NodeState, Service, ServiceId, ServiceSpec,
+    StackService, UpdateState, UpdateStatus, is_folder,
 };
-use api::proto::ExecStart;
+use api::proto::{ExecStart, RestoreVolumeRequest, VolumePlace};
 use api::state::{Op, State};
 use api::wire::Marked;
 use manager::decisions::{
-    Author, Refusal, Rollback, guard, one_off_job, plan, postponed, removal, rollback, scaling,
-    single,
+    Author, Refusal, Rollback, begin_move, begin_restore, guard, one_off_job, plan, postponed,
+    removal, rollback, scaling, single,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,10 +90,40 @@ impl User {
                 self.by_hand(name, |_, service| Ok(vec![Op::RemoveService(service.id)]))?
             }
             Step::Command(name) => self.run_command(name)?,
+            Step::Label(nodes) => {
+                for index in 0..NODES {
+                    let label = nodes
+                        .contains(&index)
+                        .then(|| ("disk".into(), "slow".into()));
+                    self.update_node(index, |spec| spec.labels = label.into_iter().collect())?;
+                }
+                true
+            }
+            Step::Drain(nodes) => {
+                for &index in nodes {
+                    self.data.lose(node_id(index));
+                    self.update_node(index, |spec| spec.availability = Availability::Drain)?;
+                }
+                for &index in nodes {
+                    self.update_node(index, |spec| spec.availability = Availability::Active)?;
+                }
+                true
+            }
+            Step::Move(name, node) => {
+                let place = VolumePlace {
+                    name: name.clone(),
+                    node: hostnames(&[*node]).concat(),
+                    ..VolumePlace::default()
+                };
+                let Cluster { state, random, .. } = &mut self.cluster;
+                let planned = begin_move(state, &place, &mut || random.id());
+                self.change(planned.map(|ops| (ops, Vec::new())))?
+            }
+            Step::Restore(name, node) => self.restore(name, *node)?,
             Step::Lose(index) => {
                 let node = node_id(*index);
                 doctor::lose(&mut self.cluster, node, &mut self.counts)?;
-                self.data.lose(&self.cluster, node, &mut self.counts);
+                self.data.lose(node);
                 self.protection.lose(&self.cluster, node);
                 self.cluster.set_node(node, NodeState::Ready)?;
                 true
@@ -106,6 +136,60 @@ impl User {
         self.data
             .check(&self.cluster, &self.told, &mut self.counts)?;
         self.check_protection()
+    }
+
+    fn update_node(&mut self, index: usize, edit: impl FnOnce(&mut NodeSpec)) -> Checked {
+        let node = &self.cluster.state.nodes()[&node_id(index)];
+        let (id, mut spec, at_revision) = (node.id, node.spec.clone(), node.meta.revision);
+        edit(&mut spec);
+        if spec == node.spec {
+            return Ok(());
+        }
+        // An unfinished update holds a standby on its node, as `doctor` says.
+        let mut before = protection::failovers(&self.cluster);
+        before.retain(|_, _| self.cluster.is_steady());
+        self.change(Ok((
+            vec![Op::UpdateNode {
+                id,
+                spec,
+                at_revision,
+            }],
+            Vec::new(),
+        )))?;
+        for (name, can) in protection::failovers(&self.cluster) {
+            if !can && before.get(&name) == Some(&true) {
+                if !self
+                    .told
+                    .says(self.change_began, &name, &["can no longer fail over"])
+                {
+                    return fault(
+                        "no failover ends without a word",
+                        format!("volume {name} has no node left"),
+                    );
+                }
+                self.counts.add("check: the end of a failover was named");
+            }
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, name: &str, node: Option<usize>) -> Checked<bool> {
+        let Some((listed, tokens)) = self.cluster.snapshots.get(name).cloned() else {
+            return Ok(false);
+        };
+        let request = RestoreVolumeRequest {
+            name: name.into(),
+            snapshot: listed.id.clone(),
+            node: hostnames(node.as_slice()).concat(),
+            ..RestoreVolumeRequest::default()
+        };
+        let Cluster { state, random, .. } = &mut self.cluster;
+        let planned = begin_restore(state, &request, &[listed], &mut || random.id());
+        let is_done = self.change(planned.map(|(ops, notes)| (ops, notes.wire_text())))?;
+        if is_done {
+            self.data.restore(&self.cluster, &tokens);
+        }
+        Ok(is_done)
     }
 
     fn check_protection(&mut self) -> Checked {
@@ -296,6 +380,7 @@ fn updated(state: &State, service: &Service, setting: &Setting) -> StackService 
                 Vec::from_iter(text.and_then(|it| it.parse().ok()));
         }
     }
+    pin(&mut spec.template.container);
     StackService {
         spec,
         networks: networks.collect(),

@@ -5,7 +5,7 @@ use crate::edits::cluster::Cluster;
 use crate::edits::disk::{Mounted, Token};
 use crate::edits::transcript::Transcript;
 use crate::edits::{Checked, Counts, fault};
-use api::model::{NodeId, ServiceId, data_title, is_folder};
+use api::model::{NodeId, ServiceId, data_title};
 use std::collections::{BTreeMap, BTreeSet};
 
 const CHECK: &str = "no data goes without a word";
@@ -16,6 +16,7 @@ const NOTICES: &[&str] = &[
     "are set aside",
     "are deleted",
     "starts without",
+    "may start without",
 ];
 
 /// Data that a slot has written.
@@ -41,22 +42,22 @@ pub struct Expected {
 }
 
 impl Expected {
-    /// Gives up the volumes without a name of a lost node. Their slots continue elsewhere, as `doctor` says.
-    pub fn lose(&mut self, cluster: &Cluster, node: NodeId, counts: &mut Counts) {
-        // A user may have copied a folder to another node for this moment, and no node can tell that from other files there.
-        let has_gone_over = |it: &Held| {
+    /// Accepts the data of a snapshot in the slots that have got it from a restore.
+    pub fn restore(&mut self, cluster: &Cluster, saved: &BTreeMap<String, Option<Token>>) {
+        self.held.retain(|(_, slot, _), held| {
+            let token = held.mount.source.as_ref().and_then(|name| saved.get(name));
             let mut own = cluster
-                .containers_of(&it.service)
-                .filter(|own| own.node != node);
-            it.node == node
-                && it.mount.source.as_deref().is_some_and(is_folder)
-                && own.next().is_some()
-        };
-        for _ in self.held.extract_if(.., |_, it| has_gone_over(it)) {
-            counts.add(
-                "exception: after the loss of its node, a service took the same folder on another",
-            );
-        }
+                .containers_of(&held.service)
+                .filter(|own| own.slot == *slot);
+            !token.is_some_and(|token| {
+                own.all(|own| own.mounts.iter().any(|mount| mount.token == *token))
+            })
+        });
+    }
+
+    /// Gives up the volumes without a name of a lost or drained node. Their slots continue elsewhere, as `doctor` and the plan of
+    /// the drain say.
+    pub fn lose(&mut self, node: NodeId) {
         (self.held).retain(|_, it| it.node != node || it.mount.source.is_some());
     }
 
@@ -71,6 +72,7 @@ impl Expected {
                     continue;
                 }
                 Fate::Kept => continue,
+                Fate::Bypassed => "check: data that an image has left was named",
                 Fate::Replaced => "check: replaced data was named",
                 Fate::Unmounted if held.mount.source.is_some() => "check: unmounted data was named",
                 Fate::Unmounted => "check: data without a name that was left behind was named",
@@ -79,11 +81,6 @@ impl Expected {
                 Some(name) => told.says(held.since, name, NOTICES),
                 None => told.says_unnamed(held.since, (service, path), NOTICES),
             };
-            if !is_said && has_left_with_image(cluster, (service, *slot), &held) {
-                counts
-                    .add("exception: a new image lacked a volume, and the node set its data aside");
-                continue;
-            }
             if !is_said {
                 let source = held.mount.source.as_deref();
                 let title = source.map_or("an anonymous volume".into(), data_title);
@@ -154,15 +151,6 @@ impl Expected {
     }
 }
 
-/// Returns true if a slot's new image lacks the volume of the old one, and the node has set its data aside. No line can announce
-/// that, because only nodes read the volumes of an image.
-fn has_left_with_image(cluster: &Cluster, (name, slot): (&str, u32), held: &Held) -> bool {
-    let container = cluster.containers_of(name).find(|it| it.slot == slot);
-    held.mount.is_of_image
-        && container.is_some_and(|it| it.mounts.iter().all(|it| it.path != held.mount.path))
-        && cluster.disks[&held.node].has_aside(held.mount.token)
-}
-
 #[derive(Debug, Clone, Copy)]
 enum Fate {
     /// The data is in use, or the user has scaled its slot away.
@@ -170,6 +158,8 @@ enum Fate {
     /// A change has not taken its whole effect yet.
     Open,
     Replaced,
+    /// The data is still mounted, and the program writes to a new anonymous volume instead.
+    Bypassed,
     Unmounted,
 }
 
@@ -179,7 +169,11 @@ fn fate(cluster: &Cluster, (id, slot): (ServiceId, u32), held: &Held) -> Fate {
     let has_converged = service.is_some_and(|it| cluster.has_converged(it));
     let mut own = cluster.containers_of(name);
     if let Some(container) = own.find(|it| (it.service_id, it.slot) == (id, slot)) {
+        let is_new = |mount: &Mounted| {
+            mount.is_of_image && mount.source.is_none() && mount.path != held.mount.path
+        };
         return match container.mounts.iter().any(|it| it.token == token) {
+            true if held.mount.is_of_image && container.mounts.iter().any(is_new) => Fate::Bypassed,
             true if has_converged => Fate::Kept,
             true => Fate::Open,
             false => Fate::Replaced,

@@ -6,7 +6,7 @@ use crate::edits::file::{File, Policy};
 use crate::edits::jobs::{Copies, Night};
 use crate::edits::transcript::Transcript;
 use crate::edits::{Checked, Counts, fault};
-use api::model::NodeId;
+use api::model::{Availability, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Backups or standbys.
@@ -125,30 +125,23 @@ impl Expected {
                         since, was_idle, ..
                     } = had;
                     let earlier = &had.nodes & nodes;
-                    if !is_declared && !earlier.is_empty() && covers(copies, name, &earlier) {
-                        counts.add("exception: a new replica got an unprotected copy of a volume without a policy");
+                    let is_split = told.says(since, name, &["separate cop"]);
+                    if !is_declared
+                        && is_split
+                        && !earlier.is_empty()
+                        && covers(copies, name, &earlier)
+                    {
+                        counts.add("check: a new replica's separate copy was named");
                         all.insert((*name).to_owned(), had);
                         continue;
                     }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
                     if !is_paused && !told.says(since, name, kind.ends) {
-                        // A volume without a policy has the protection of those beside it.
-                        if !is_declared
-                            && beside(cluster, name).any(|it| told.says(since, it, kind.ends))
-                        {
-                            counts.add("exception: only the volume with the policy was named");
-                            continue;
-                        }
-                        // It had that only beside another volume, whose service has left it in a release that is half done.
+                        // A volume without a policy had protection only beside another volume, whose service has left it in a release that is half done.
                         let is_left = mounts_of(&cluster.state, name).all(|it| it.read_only)
                             && told.says(since, name, &["stays in", "stays on"]);
                         if is_left && !is_declared {
                             counts.add("exception: a volume that was said to be left, without a policy, still had a task");
-                            continue;
-                        }
-
-                        if is_left && nodes.len() > had.nodes.len() {
-                            counts.add("exception: a failed release gave the earlier revision more replicas, each with its own copy");
                             continue;
                         }
                         return fault(kind.check, format!("volume {name} is written without it"));
@@ -173,14 +166,32 @@ fn written(cluster: &Cluster) -> BTreeMap<&str, BTreeSet<NodeId>> {
     written
 }
 
-/// Returns the other volumes of the containers that mount one.
-fn beside<'a>(cluster: &'a Cluster, name: &'a str) -> impl Iterator<Item = &'a str> {
-    let sources = |it: &'a Container| it.mounts.iter().filter_map(|it| it.source.as_deref());
-    let users = cluster
-        .containers
-        .values()
-        .filter(move |it| sources(it).any(|it| it == name));
-    users.flat_map(sources).filter(move |it| *it != name)
+/// Returns the written volumes that have a standby copy, each with `true` if a node with one could run its containers.
+pub fn failovers(cluster: &Cluster) -> BTreeMap<String, bool> {
+    let (state, mut found) = (&cluster.state, BTreeMap::new());
+    for (name, homes) in written(cluster)
+        .into_iter()
+        .filter(|(_, homes)| homes.len() == 1)
+    {
+        let mounts = |own: &&Container| {
+            own.mounts
+                .iter()
+                .any(|mount| mount.source.as_deref() == Some(name))
+        };
+        let others = state
+            .nodes()
+            .values()
+            .filter(|node| !homes.contains(&node.id));
+        for node in others.filter(|node| cluster.disks[&node.id].standbys.contains_key(name)) {
+            let mut users = cluster.containers.values().filter(mounts);
+            *found.entry(name.to_owned()).or_default() |= node.spec.availability
+                == Availability::Active
+                && users.all(|own| {
+                    scheduler::meets_constraints(node, &state.services()[&own.service_id])
+                });
+        }
+    }
+    found
 }
 
 fn covers(copies: &Copies, name: &str, nodes: &BTreeSet<NodeId>) -> bool {

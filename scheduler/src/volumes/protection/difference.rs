@@ -124,6 +124,17 @@ pub fn difference<'a>(
                 left.or(effect)
                     .map(|(kind, text)| (kind, text, used.clone())),
             );
+            let replicas =
+                continued(after, former).and_then(|service| service.spec.mode.replicas());
+            if old.standby.is_some()
+                && replicas > former.service.spec.mode.replicas().max(Some(1))
+                && there.iter().all(|(other, _)| other != name)
+            {
+                let text = format!(
+                    "volume {name} can no longer fail over if this update fails, because each replica then gets a separate copy"
+                );
+                own.push((Kind::NoFailover, text, used.clone()));
+            }
             if new.is_some() && !former.is_planned {
                 own.extend(hidden(before, after, name, (former, used)));
             }
@@ -581,6 +592,8 @@ fn of_placement(
     };
     let may_be_pulled =
         old.is_unnamed && before.state.nodes().len() > 1 && added.iter().any(is_shared);
+    // A task stays on a node that has lost a label, until its next update.
+    let is_replaced = was.spec.template != now.service.spec.template;
     let must_leave = |node: &Node| {
         let is_moved = |side: Side<'_, '_>| {
             let mut own = side
@@ -598,7 +611,7 @@ fn of_placement(
             .map_or(node, AsRef::as_ref);
         is_pulled_from(node)
             || (is_moved(after) && !is_moved(before))
-            || !suits(now.service, next) && (has_successor || suits(was, node))
+            || !suits(now.service, next) && (has_successor || is_replaced || suits(was, node))
     };
     let copies = before
         .observed

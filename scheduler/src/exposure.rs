@@ -1,7 +1,7 @@
 //! Compares the clients that published ports and routes admit before and after a change.
 
 use api::model::{
-    ClientLimits, DataChange, DataChangeKind, Protocol, Route, ServiceId, ServiceSpec,
+    ClientLimits, DataChange, DataChangeKind, NetworkMode, Protocol, Route, ServiceId, ServiceSpec,
 };
 use api::state::State;
 use ipnet::IpNet;
@@ -114,12 +114,27 @@ pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -
             service.and_then(|service| state.worked_release(service)?.service(&service.spec.name));
         let earlier = worked.into_iter().flat_map(|spec| listeners(id, spec));
         old.extend(earlier.filter(|earlier| present.iter().all(|own| own.name != earlier.name)));
+        // On the node's own network, each port of the container is open.
+        let on_host = present.iter().filter(|_| spec.is_some_and(is_on_host));
+        new.extend(on_host.map(|own| Listener {
+            name: own.name.clone(),
+            limits: ClientLimits::default(),
+            ..*own
+        }));
         old.extend(present);
         new.extend(wanted);
     }
     if old.iter().all(|own| own.limits == ClientLimits::default()) {
         return Vec::new();
     }
+    let further = under_new_hosts(&old, &new);
+    old.extend(further.iter().map(|(route, service, limits)| Listener {
+        name: route.url(),
+        route: Some(route),
+        service: *service,
+        target: (Protocol::Tcp, route.port),
+        limits: limits.clone(),
+    }));
     // A shorter path or a wildcard gets the requests of a removed route.
     let removed = old
         .iter()
@@ -130,7 +145,9 @@ pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -
         let is_new = !state.services().contains_key(&now.service);
         let at_address = serving(&old, name, *route).filter(|was| {
             was.service == now.service
-                || was.name == now.name
+                || old
+                    .iter()
+                    .any(|own| own.service == was.service && own.name == now.name)
                 || (is_new && new.iter().all(|own| own.service != was.service))
         });
         let mut to_target = old
@@ -159,11 +176,44 @@ pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -
     effects.take(EFFECTS_MAX).collect()
 }
 
+fn is_on_host(spec: &ServiceSpec) -> bool {
+    spec.template.network_mode == NetworkMode::Host
+}
+
+/// Returns the limited paths of each program under the host names that a change adds to it.
+fn under_new_hosts(
+    old: &[Listener<'_>],
+    new: &[Listener<'_>],
+) -> Vec<(Route, ServiceId, ClientLimits)> {
+    let earlier = || old.iter().filter_map(|was| Some((was, was.route?)));
+    let routes = new.iter().filter_map(|now| Some((now, now.route?)));
+    let mut paths = BTreeMap::new();
+    for (now, added) in
+        routes.filter(|(_, route)| earlier().all(|(_, other)| other.host != route.host))
+    {
+        for (was, limited) in
+            earlier().filter(|(was, _)| (was.service, was.target) == (now.service, now.target))
+        {
+            let route = Route {
+                host: added.host.clone(),
+                https: added.https,
+                ..limited.clone()
+            };
+            if added.covers(&route) && !added.is_at(&route) {
+                paths.insert(route.url(), (route, now.service, was.limits.clone()));
+            }
+        }
+    }
+    paths.into_values().collect()
+}
+
 /// Returns true while a port or a route admits more clients than before a change.
 pub(crate) fn is_open(spec: &ServiceSpec, change: &DataChange) -> bool {
     let all = Vec::from_iter(listeners(change.service, spec));
     let route = api::syntax::route::url(&change.data).ok();
     let now = serving(&all, &change.data, route.as_ref());
-    now.and_then(|now| now.widens(change.limits.as_ref()?))
-        .is_some()
+    is_on_host(spec)
+        || now
+            .and_then(|now| now.widens(change.limits.as_ref()?))
+            .is_some()
 }

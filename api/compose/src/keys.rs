@@ -393,7 +393,7 @@ pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
 /// Refuses an extension that resembles a limit of clients. Ignoring it would admit everyone.
 fn refuse_limit(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     #[rustfmt::skip]
-    const WORDS: [&str; 9] = ["allow", "allowed", "allowlist", "whitelist", "deny", "auth", "basicauth", "forwardauth", "ratelimit"];
+    const WORDS: [&str; 11] = ["allow", "allowed", "allowfrom", "allowedips", "allowlist", "whitelist", "deny", "auth", "basicauth", "forwardauth", "ratelimit"];
     let is_limit = |word: &str| {
         let slips = |known: &str| strsim::osa_distance(word, known);
         WORDS.iter().any(|known| slips(known) <= known.len() / 5)

@@ -133,7 +133,19 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
             && (is_needed || is_finding)
             && names.insert(change.record_name())
         {
-            ops.push(before.put_record(&change.record_name(), change.clone()));
+            // The finding lasts until the limits before the first opening are back.
+            let earlier = before.record::<DataChange>(&change.record_name());
+            let limits = earlier
+                .map_or(change, |stored| stored.content)
+                .limits
+                .clone();
+            ops.push(before.put_record(
+                &change.record_name(),
+                DataChange {
+                    limits,
+                    ..change.clone()
+                },
+            ));
         }
     }
     Ok(verdict)
@@ -153,7 +165,8 @@ fn judge_data(
             .any(|op| matches!(op, Op::PutStack(it) if !it.policies.is_empty()))
             || before.all_policies().any(|(name, _)| scope.has_data(name))
     };
-    if scope.services(before).next().is_none() && !has_policy() {
+    let has_volume = || scope.volumes(before).next().is_some();
+    if scope.services(before).next().is_none() && !has_policy() && !has_volume() {
         return Ok(());
     }
     let mut after = before.clone();
@@ -204,6 +217,7 @@ fn judge_data(
         as_running(before, &old_volumes, service, &mut old);
     }
     if !old.values().any(|it| it.exists)
+        && !has_volume()
         && !before.all_policies().any(|(name, _)| scope.has_data(name))
     {
         return Ok(());

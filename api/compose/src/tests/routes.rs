@@ -240,6 +240,7 @@ fn a_misspelled_misplaced_or_empty_limit_is_an_error() {
         port("x-allow: '${NONE:-}'"),
         port("x-whitelist: 10.0.0.1"),
         "x-allow: 10.0.0.1".into(),
+        "x-allow-from: 10.0.0.1".into(),
         "x-basic_auth: users".into(),
         "deploy: {x-allow: 10.0.0.1}".into(),
     ] {

@@ -13,6 +13,8 @@ pub(super) struct Reach<'a> {
     pub services: BTreeMap<ServiceId, Option<&'a ServiceSpec>>,
     /// The transaction is a deploy or a rollback.
     pub is_release: bool,
+    /// Services that go once the release has worked. Nothing judges their removal then.
+    leaving: Vec<ServiceId>,
     /// Services whose policies or nodes change.
     affected: BTreeSet<ServiceId>,
     /// Volumes whose policies or nodes change.
@@ -23,6 +25,8 @@ impl<'a> Reach<'a> {
     pub fn of(state: &'a State, ops: &'a [Op]) -> Self {
         let mut reach = Self::default();
         ops.iter().for_each(|op| reach.add(state, op));
+        let leaving = reach.leaving.iter().map(|id| (*id, None));
+        reach.services.extend(leaving);
         reach
     }
 
@@ -37,7 +41,7 @@ impl<'a> Reach<'a> {
                 self.add_record(record.body.kind(), &record.name);
                 if let Some(release) = Release::of(&record.body) {
                     self.is_release = true;
-                    self.affected
+                    self.leaving
                         .extend(release.leaving.iter().map(|leaving| leaving.service));
                 }
             }

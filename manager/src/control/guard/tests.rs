@@ -626,7 +626,7 @@ fn each_way_to_admit_more_clients_stops_a_commit() {
     let (port, site) = ("9000 10.0.0.0/24", "http://a.test 10.0.0.0/24");
     let admin = ["http://a.test", "http://a.test/admin 10.0.0.0/24"];
     #[rustfmt::skip]
-    let cases: [(&[&str], &str, &[&str], &str); 13] = [
+    let cases: [(&[&str], &str, &[&str], &str); 15] = [
         (&[port], "shop_web", &["9000"], "port 9000/tcp loses its x-allow"),
         (&[port], "shop_new", &["9000"], "port 9000/tcp loses its x-allow"),
         (&[port], "shop_web", &["9001"], "compared with port 9000/tcp"),
@@ -640,6 +640,8 @@ fn each_way_to_admit_more_clients_stops_a_commit() {
         (&admin, "shop_web", &admin[..1], "http://a.test/admin loses its allow"),
         (&admin, "shop_new", &admin[..1], "http://a.test/admin loses its allow"),
         (&admin[..1], "shop_web", &admin, ""),
+        (&admin, "shop_web", &[admin[0], admin[1], "http://b.test"], "http://b.test/admin loses its allow"),
+        (&admin, "shop_web", &["http://b.test", "http://b.test/admin 10.0.0.0/24"], ""),
     ];
     for (old, service, new, expected) in cases {
         let mut cluster = Cluster::new();

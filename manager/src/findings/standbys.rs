@@ -211,7 +211,7 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
                 Kind::UnusedCopy,
                 format!("files that service {} had in an anonymous volume are set aside as {name} on node {node}", split_slot(slot).0),
                 vec![
-                    Cure::new("to give them back to the service", Command::volume_restore_aside(node, name)),
+                    Cure::new("to give them back to the service, if it still has that path", Command::volume_restore_aside(node, name)),
                     Cure::new("to make them a volume with a new NAME", Command::volume_restore_as(option, name)),
                     super::acknowledged::cure(origin),
                     Cure::new("if you don't need them, delete them", Command::volume_rm(option, name)),

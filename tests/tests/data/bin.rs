@@ -55,7 +55,7 @@ fn named_and_anonymous_volumes_come_back_until_the_disk_is_short() {
         let removed = manager.ok("c volume rm --node node1 s_data")?;
         manager.fails(
             command(&removed, "restore")?,
-            "services use another volume s_data on node node2",
+            "the removed volume s_data is on node node1, and",
         )?;
         manager.ok("c volume rm --permanent $(c volume ls --bin -q)")?;
 

@@ -6,11 +6,11 @@ use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
 use api::model::{
     Command, LEVEL_0_5, Message, Node, NodeId, TaskState, aside_time, bin_origin, kept_origin,
-    split_slot, unnamed_slot,
+    split_slot, unnamed_name, unnamed_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
-use api::{advice, message, warning};
+use api::{advice, message};
 use scheduler::volumes::copies::is_lost;
 use scheduler::volumes::{Observed, observe, restores};
 use std::collections::BTreeMap;
@@ -44,7 +44,12 @@ fn source(
 }
 
 /// Returns the reason why the next task of a slot would not take files that are on a node.
-fn slot_obstacle(state: &State, planner: &Planner<'_>, slot: &str, node: &Node) -> Option<String> {
+fn slot_obstacle(
+    state: &State,
+    planner: &Planner<'_>,
+    (slot, volume): (&str, &str),
+    node: &Node,
+) -> Option<String> {
     let ((name, number), host) = (split_slot(slot), &node.description.hostname);
     if node.description.feature_level() < LEVEL_0_5 {
         return Some(format!("node {host} runs an earlier version"));
@@ -57,8 +62,19 @@ fn slot_obstacle(state: &State, planner: &Planner<'_>, slot: &str, node: &Node) 
             && task.desired < TaskState::Remove
             && (!is_global || task.node == Some(node.id))
     });
+    let lacks_path = |task: &std::sync::Arc<api::model::Task>| {
+        task.slot == number
+            && task.is_running()
+            && task
+                .status
+                .slot_data
+                .iter()
+                .all(|path| unnamed_name(slot, path) != volume)
+    };
     if !has_slot && state.desired_tasks(service) > 0 {
         Some(format!("service {name} has no replica {number} for them"))
+    } else if state.tasks_of_service(service.id).any(lacks_path) {
+        Some(format!("service {name} has none at that path now"))
     } else if planner
         .nodes_of_other_data(&[service])
         .iter()
@@ -103,7 +119,7 @@ pub(super) fn begin(
     let host = known.hostname.as_str();
     let renamed = advice!("to get the files as a volume with a new NAME: {command}" => volume_restore_as(Some(host), aside));
     if let Some(why) = unnamed_slot(origin)
-        .and_then(|slot| slot_obstacle(state, &planner, slot, &state.nodes()[&node]))
+        .and_then(|slot| slot_obstacle(state, &planner, (slot, origin), &state.nodes()[&node]))
     {
         return Err(Refusal::first(
             message!("{aside} has the files of an anonymous volume, and {why}").and(renamed),
@@ -120,6 +136,13 @@ pub(super) fn begin(
     {
         let other = &copies[0].1.hostname;
         if copies.len() == 1 && !observed.demand.services(origin).is_empty() {
+            let users = observed.demand.services(origin);
+            if let Some(why) = restores::obstacle(state, users, &state.nodes()[&node]) {
+                return Err(Refusal::first(
+                    message!("the removed volume {origin} is on node {host}, and {why}")
+                        .and(renamed),
+                ));
+            }
             let replace = Command::volume_move(None, origin, host)
                 .then(Command::volume_restore_aside(host, aside));
             return Err(Refusal::first(message!(
@@ -128,7 +151,7 @@ pub(super) fn begin(
             ).and(renamed)));
         }
         planner.is_beside = true;
-        notes.push(warning!(
+        notes.push(message!(
             "node {other} has another volume {origin}, which stays, and which its tasks go on using"
         ));
     }

@@ -346,6 +346,16 @@ fn of_image<'a>(
             unnamed::of_image(last).is_none_or(has_data) || Path::new(used.path).starts_with(path);
         has_moved && !had(path) && declared.iter().any(|own| Path::new(own) == Path::new(path))
     })?;
+    // A rollback returns to files that were set aside.
+    let returning = unnamed_name(&format!("{}.1", used.service.spec.name), path);
+    let mut kept = before
+        .state
+        .nodes()
+        .values()
+        .flat_map(|node| &node.description.volumes);
+    if old.is_unnamed && kept.any(|name| api::model::aside_origin(name) == Some(&returning)) {
+        return None;
+    }
     let title = if old.is_unnamed {
         "its files".into()
     } else {

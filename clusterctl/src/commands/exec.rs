@@ -39,6 +39,9 @@ pub struct Args {
     /// Give the command a terminal
     #[arg(short, long)]
     tty: bool,
+    /// Give the command no terminal, as in Compose
+    #[arg(short = 'T', conflicts_with = "tty")]
+    no_tty: bool,
     /// Set an environment variable
     #[arg(short, long, value_name = "KEY=VALUE")]
     env: Vec<String>,
@@ -61,7 +64,8 @@ impl Args {
     pub fn attach_by_default(&mut self) {
         if !(self.detach || self.interactive || self.tty) {
             self.interactive = true;
-            self.tty = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+            self.tty =
+                !self.no_tty && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
         }
     }
 }

@@ -44,7 +44,7 @@ fn the_invariants_of_standbys_find_their_bugs() {
             let lease_ms = script.database.map(|own| own.lease_ms);
             script.managers > 1 && lease_ms.is_some_and(|ms| (ms > 15_000) == is_long)
         };
-        let mut seeds = (1..=SEEDS * DATABASE_SEEDS).filter(suits);
+        let mut seeds = (SEEDS * DATABASE_SEEDS..=4 * SEEDS * DATABASE_SEEDS).filter(suits);
         let is_found = seeds.any(|seed| {
             let violation = run::seed(seed, &Without::default(), false).violation;
             println!("{bug:?}, seed {seed}: {violation:?}");

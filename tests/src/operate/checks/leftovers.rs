@@ -1,4 +1,4 @@
-//! After the removal of the stack and its volumes, nothing of them is left on any node.
+//! After the removal of the stack and its volumes, also from the bin, nothing of them is left on any node.
 
 use anyhow::{Result, ensure};
 
@@ -28,6 +28,17 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
     Check::Leftovers.require(removed)?;
     for node in cluster.lab.nodes() {
         let is_clean = poll(&format!("nothing is left on {}", node.name()), || {
+            let bin = clusterctl(
+                cluster.entry(),
+                &format!("volume ls --bin -q -f node={}", node.name()),
+            )?;
+            for name in bin.stdout.lines() {
+                clusterctl(
+                    cluster.entry(),
+                    &format!("volume rm --permanent --node {} {name}", node.name()),
+                )?
+                .checked()?;
+            }
             let left = node.run_ok(["sh", "-c", LEFT])?;
             ensure!(left.is_empty(), "found {}", left.replace('\n', " "));
             Ok(())

@@ -21,7 +21,7 @@ pub struct Resolved<'a> {
 
 impl<'a> Resolved<'a> {
     /// Looks up the tags. Those of the services in `pull` are looked up in their registries, unless their policy forbids it.
-    /// Those of the services in `built` are looked up only on the nodes.
+    /// Images of the services in `built` are looked up only on the nodes.
     pub async fn new(
         control: &Control,
         stack: &'a StackSpec,

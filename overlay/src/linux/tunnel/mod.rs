@@ -45,6 +45,24 @@ pub struct TunnelSettings {
     pub peers: BTreeMap<Ipv4Addr, PublicKey>,
 }
 
+impl TunnelSettings {
+    /// Returns the keys to remove from a device with the peers `old`, and the peers to add. The others keep their sessions.
+    fn changes_from(&self, old: &[Peer]) -> (Vec<PublicKey>, Vec<Peer>) {
+        let removed = old
+            .iter()
+            .filter(|(addr, key)| self.peers.get(addr) != Some(key));
+        let added = self
+            .peers
+            .clone()
+            .into_iter()
+            .filter(|peer| !old.contains(peer));
+        (removed.map(|(_, key)| *key).collect(), added.collect())
+    }
+}
+
+/// Advertise address and public key of another node.
+type Peer = (Ipv4Addr, PublicKey);
+
 /// Implementation of WireGuard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backend {

@@ -89,27 +89,16 @@ impl UserSpaceDevice {
         settings: &TunnelSettings,
         before: Option<&TunnelSettings>,
     ) -> Result<()> {
-        let peer = |(addr, key): (&Ipv4Addr, &[u8; 32])| {
-            let mut peer = Peer::new(Point::from(*key))
-                .with_endpoint((*addr, settings.port).into())
-                .with_allowed_ip(IpAddr::from(*addr).into());
+        let peer = |(addr, key): (Ipv4Addr, [u8; 32])| {
+            let mut peer = Peer::new(Point::from(key))
+                .with_endpoint((addr, settings.port).into())
+                .with_allowed_ip(IpAddr::from(addr).into());
             peer.keepalive = Some(KEEPALIVE);
             peer
         };
-        let old = before
-            .map(|before| before.peers.clone())
-            .unwrap_or_default();
-        let is_kept = |(addr, key): &(&Ipv4Addr, &[u8; 32])| old.get(*addr) == Some(*key);
-        let added: Vec<Peer> = settings
-            .peers
-            .iter()
-            .filter(|peer| !is_kept(peer))
-            .map(peer)
-            .collect();
-        let removed = old
-            .iter()
-            .filter(|(addr, key)| settings.peers.get(*addr) != Some(*key));
-        let removed: Vec<Point> = removed.map(|(_, key)| Point::from(*key)).collect();
+        let old = Vec::from_iter(before.into_iter().flat_map(|before| before.peers.clone()));
+        let (removed, added) = settings.changes_from(&old);
+        let added: Vec<Peer> = added.into_iter().map(peer).collect();
         let has_new_key = before.is_none_or(|before| before.keys != settings.keys);
         let changed = self.0.write(async |device| {
             if before.is_none() {
@@ -120,7 +109,7 @@ impl UserSpaceDevice {
                 device.set_private_key(settings.keys.private.clone()).await;
             }
             for key in &removed {
-                device.remove_peer(key).await;
+                device.remove_peer(&Point::from(*key)).await;
             }
             device.add_or_update_peers(added).await;
         });

@@ -226,11 +226,15 @@ impl Agent {
             end: config.data_path,
             findings: findings.clone(),
         };
-        tokio::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
-            config.data_path,
-            reconciler.watch_members(),
-            findings_tx,
-        )));
+        for path in [data_path::Path::Current, data_path::Path::Next] {
+            tokio::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
+                config.data_path,
+                path,
+                node.overlay.tunnel_path.clone(),
+                reconciler.watch_members(),
+                findings_tx.clone(),
+            )));
+        }
         tokio::spawn(node_report::run(
             node.clone(),
             (config.state_dir, config.defects),

@@ -15,14 +15,20 @@ pub struct Members {
     pub mtu: Option<u32>,
     /// Connections that each node refuses.
     pub guards: Option<proto::Guards>,
+    /// All traffic of containers between nodes goes through the tunnel.
+    pub encrypted: bool,
+    /// `encrypted` is about to change.
+    pub switching: bool,
 }
 
 impl Members {
-    /// Applies a message. Returns true if the addresses, the MTU or the guards have changed.
+    /// Applies a message. Returns true if anything but the readiness of nodes has changed.
     pub fn apply(&mut self, message: &proto::Members) -> bool {
         let mtu = Some(message.mtu).filter(|mtu| *mtu > 0);
         let mut is_changed = std::mem::replace(&mut self.mtu, mtu) != mtu;
         is_changed |= std::mem::replace(&mut self.guards, message.guards.clone()) != message.guards;
+        is_changed |= (self.encrypted, self.switching) != (message.encrypted, message.switching);
+        (self.encrypted, self.switching) = (message.encrypted, message.switching);
         for addr in message.removed.iter().copied().map(Ipv4Addr::from) {
             is_changed |= self.all.remove(&addr);
             self.probing.remove(&addr);
@@ -48,6 +54,8 @@ impl Members {
             removed: Vec::new(),
             mtu: self.mtu.unwrap_or_default(),
             guards: self.guards.clone(),
+            encrypted: self.encrypted,
+            switching: self.switching,
         }
     }
 }
@@ -59,11 +67,12 @@ mod tests {
     #[test]
     fn changes_add_up_and_a_change_of_readiness_leaves_the_networks_alone() {
         let message = |probing: &[u32], others: &[u32], removed: &[u32]| proto::Members {
-            guards: None,
             probing: probing.into(),
             others: others.into(),
             removed: removed.into(),
             mtu: 1_500,
+            encrypted: true,
+            ..Default::default()
         };
         let mut members = Members::default();
         assert!(members.apply(&message(&[1, 2], &[3], &[])));

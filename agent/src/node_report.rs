@@ -185,6 +185,8 @@ impl NodeReport {
         let failing = network.failing_routes.iter();
         description.failing_routes = failing.map(crate::route_view::failing_route).collect();
         description.mtu = network.uplink_mtu;
+        description.encrypts_all = network.encrypts_all;
+        description.encrypts_in_daemon = network.encrypts_in_daemon;
         self.data_path.add_to(description);
         description
             .encryption_key

@@ -105,6 +105,8 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
         data_path: overlay::DataPath {
             members: desired.members.all.clone(),
             mtu: desired.members.mtu,
+            encrypted: desired.members.encrypted,
+            switching: desired.members.switching,
         },
     };
     (view, problems)

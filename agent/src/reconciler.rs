@@ -119,6 +119,7 @@ impl Reconciler {
         let updated = overlay_view::updated(&self.view, &self.desired, &message);
         let has_members = is_full || message.members.is_some();
         let has_routes = message.routes.is_some();
+        let was_encrypted = self.desired.members.encrypted;
         let changes = self.desired.apply(message);
         if has_members {
             self.members.send_replace(self.desired.members.clone());
@@ -130,8 +131,9 @@ impl Reconciler {
         if changes.networks {
             self.view = updated.unwrap_or_else(|| whole_view(&self.desired));
             self.needs_save = true;
-            if has_routes {
-                // Saved first: after a crash, the next clusterd would give the running proxy an older table.
+            if has_routes || was_encrypted != self.desired.members.encrypted {
+                // Saved first: after a crash, the next clusterd would give the running proxy an older table, or stop
+                // the encryption.
                 self.save();
             }
             self.node.overlay.set_view(self.view.clone());

@@ -244,7 +244,9 @@ impl Node {
         Self::refuse_member(slot.as_ref())?;
         self.check_machine()?;
         let place = self.wished_address(&request.advertise_addr, None)?;
-        let spec = init_options::cluster_spec(&request)?;
+        let mut spec = init_options::cluster_spec(&request)?;
+        let is_public = api::model::is_public_address(place.addr.into());
+        spec.encrypt = (request.encrypt_if_public && is_public).then_some(true);
         // A port that the user has named is taken as it is: the Swarm may have another one.
         if request.data_path_port == 0
             && let Some(swarm) = rpc::blocking(|| checks::swarm_on(spec.data_path_port))

@@ -72,6 +72,7 @@ impl Founding {
             recovery: Default::default(),
             revoked: BTreeMap::new(),
             lock,
+            encrypted: false,
         };
         let request = KeyRequest::generate()?;
         let cert_pem = issue(&cluster, &request.csr_pem, node, Role::Manager, at)?;

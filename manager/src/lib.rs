@@ -19,6 +19,7 @@ mod control;
 pub mod decisions;
 mod dispatch;
 mod dns;
+mod encryption;
 mod events;
 mod fence;
 pub mod findings;

@@ -147,6 +147,7 @@ pub fn cluster_state() -> State {
         retiring: None,
         revoked: BTreeMap::new(),
         lock: Default::default(),
+        encrypted: false,
         tokens: JoinSecrets {
             worker: "w".into(),
             manager: "m".into(),

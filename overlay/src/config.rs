@@ -30,6 +30,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the mount point of the namespace that only has the encrypted link.
+    #[must_use]
+    pub fn tunnel_path(&self) -> PathBuf {
+        self.run_dir.join("netns/encrypted")
+    }
+
     /// Returns the default settings for a node that advertises `vtep`.
     #[must_use]
     pub fn new(run_dir: PathBuf, vtep: Ipv4Addr) -> Self {

@@ -21,6 +21,10 @@ pub struct Report {
     pub encryption_key: String,
     /// Reason why it can't.
     pub encryption_problem: String,
+    /// No network or published port of this node uses plain VXLAN.
+    pub encrypts_all: bool,
+    /// The kernel has no WireGuard, so the tunnel stops with the daemon.
+    pub encrypts_in_daemon: bool,
     /// Routes of the node to other networks. Overlay networks should not overlap them.
     pub routes: Vec<Ipv4Net>,
     /// MTU in bytes of the link that carries the packets to other nodes.

@@ -24,7 +24,7 @@ pub struct View {
     /// Published ports that every node accepts.
     #[serde(default)]
     pub ingress: Arc<Ingress>,
-    /// Public keys of the nodes that can encrypt, by advertise address. Empty if no network is encrypted.
+    /// Public keys of the nodes that can encrypt, by advertise address. Empty if nothing is encrypted.
     #[serde(default)]
     pub keys: BTreeMap<Ipv4Addr, [u8; 32]>,
     /// Settings of the path between the nodes.
@@ -68,6 +68,12 @@ pub struct DataPath {
     pub mtu: Option<u32>,
     /// Addresses from which VXLAN packets are accepted. If empty, those of the nodes that the view names elsewhere.
     pub members: BTreeSet<Ipv4Addr>,
+    /// All networks and published ports use the tunnel.
+    #[serde(default)]
+    pub encrypted: bool,
+    /// `encrypted` is about to change, so the tunnel has to be open for probes.
+    #[serde(default)]
+    pub switching: bool,
 }
 
 /// Published ports that every node accepts, and forwards to ready tasks on any node.

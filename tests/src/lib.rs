@@ -2,6 +2,7 @@
 
 pub mod bench;
 pub mod blackbox;
+pub mod capture;
 pub mod failovers;
 pub mod git;
 pub mod machines;

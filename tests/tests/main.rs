@@ -23,6 +23,7 @@ mod docker_networks;
 mod docker_swarm;
 mod docker_tasks;
 mod doctor;
+mod encryption;
 mod events;
 mod exec_and_logs;
 mod findings;

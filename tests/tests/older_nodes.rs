@@ -164,6 +164,10 @@ fn releases_work_under_each_leader([manager, new, old]: [Shell<'_>; 3]) -> Resul
 
     upgrade(manager)?;
     new.prints_soon(level, &LEVEL.to_string())?;
+    new.fails(
+        "c cluster update --encrypt=true",
+        "node node3 runs an earlier version",
+    )?;
     fails_and_returns(manager, 3)
 }
 

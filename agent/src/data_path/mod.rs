@@ -7,6 +7,9 @@
 //! Probes have the addresses, the port and the sizes of containers' packets, so firewalls treat both alike. Nothing
 //! answers a probe, so each finding has a direction. A node without peers sends nothing and opens no port.
 //!
+//! While the cluster encrypts its traffic, the same packets go through the tunnel, to a UDP socket in its namespace. Before a
+//! switch of the encryption, both paths are tested.
+//!
 //! `on_demand` tests all ports at once for `clusterctl doctor`.
 
 mod on_demand;
@@ -18,11 +21,12 @@ use api::wire::Marked;
 pub use on_demand::PathTester;
 
 use crate::members::Members;
-use api::model::Message;
+use api::model::{Message, PROBE_STEP_MIN};
 use api::proto::NodeDescription;
 use packet::{Probe, Size};
 use sockets::{OpenError, Receiver};
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracker::Tracker;
@@ -38,6 +42,15 @@ pub struct DataPathEnd {
     pub port: u16,
 }
 
+/// Path that probes test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Path {
+    /// The one that containers use.
+    Current,
+    /// The one that they will use after a switch of the encryption.
+    Next,
+}
+
 /// Results of the probes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
@@ -47,6 +60,8 @@ pub(crate) struct Findings {
     large_lost: Vec<Ipv4Addr>,
     /// Warning about this node, with its cure.
     problem: Option<Message>,
+    /// Number of nodes whose probes arrive on the next path.
+    trial_peers: u32,
 }
 
 impl Findings {
@@ -55,6 +70,7 @@ impl Findings {
         let numbers = |addrs: &[Ipv4Addr]| addrs.iter().copied().map(u32::from).collect();
         description.packets_lost_from = numbers(&self.lost);
         description.large_packets_lost_from = numbers(&self.large_lost);
+        description.trial_peers = self.trial_peers;
         let problems = Vec::from_iter(self.problem.clone());
         description.network_problems.extend(problems.wire_text());
         description
@@ -66,6 +82,8 @@ impl Findings {
 /// State of the probes while this node has peers.
 struct Prober {
     end: DataPathEnd,
+    /// Mount point of the tunnel's namespace, if the probes go through the tunnel.
+    tunnel: Option<PathBuf>,
     tracker: Tracker,
     receiver: Option<Receiver>,
     /// Reason that there is no receiver.
@@ -75,15 +93,12 @@ struct Prober {
 /// Sends and receives probes until `members` closes. Cancel-safe: the link of the probes ends with its socket.
 pub(crate) async fn run(
     end: DataPathEnd,
+    path: Path,
+    tunnel: PathBuf,
     mut members: watch::Receiver<Members>,
     findings: watch::Sender<Findings>,
 ) {
-    let mut prober = Prober {
-        end,
-        tracker: Tracker::default(),
-        receiver: None,
-        failure: None,
-    };
+    let mut prober = Prober::new(end, None);
     let mut due = Instant::now();
     loop {
         // Each branch is cancel-safe. The timer comes before the socket, so that a flood of packets can't stop the probes.
@@ -93,7 +108,15 @@ pub(crate) async fn run(
                 if changed.is_err() {
                     return;
                 }
-                prober.tracker.set_peers(&members.borrow_and_update().probing, end.addr);
+                let members = members.borrow_and_update();
+                let tunnel = (members.encrypted == (path == Path::Current)).then(|| tunnel.clone());
+                let is_idle = path == Path::Next && !members.switching;
+                if is_idle || tunnel != prober.tunnel {
+                    prober = Prober::new(end, tunnel);
+                }
+                if !is_idle {
+                    prober.tracker.set_peers(&members.probing, end.addr);
+                }
                 if prober.tracker.is_empty() {
                     (prober.receiver, prober.failure) = (None, None);
                 }
@@ -101,7 +124,10 @@ pub(crate) async fn run(
             () = sleep_until(due), if !prober.tracker.is_empty() => {
                 let mtu = members.borrow().mtu;
                 prober.step(mtu).await;
-                due = Instant::now() + prober.tracker.interval();
+                due = Instant::now() + match path {
+                    Path::Current => prober.tracker.interval(),
+                    Path::Next => PROBE_STEP_MIN,
+                };
             }
             probe = receive(prober.receiver.as_ref()) => {
                 if !probe.is_some_and(|probe| prober.tracker.received(probe)) {
@@ -109,10 +135,19 @@ pub(crate) async fn run(
                 }
             }
         }
-        let now = prober.findings();
-        if *findings.borrow() != now {
-            findings.send_replace(now);
-        }
+        findings.send_if_modified(|known| {
+            let now = match path {
+                Path::Current => Findings {
+                    trial_peers: known.trial_peers,
+                    ..prober.findings()
+                },
+                Path::Next => Findings {
+                    trial_peers: prober.tracker.confirmed(),
+                    ..known.clone()
+                },
+            };
+            std::mem::replace(known, now) != *known
+        });
     }
 }
 
@@ -125,8 +160,19 @@ async fn receive(receiver: Option<&Receiver>) -> Option<Probe> {
 }
 
 impl Prober {
+    fn new(end: DataPathEnd, tunnel: Option<PathBuf>) -> Self {
+        Self {
+            end,
+            tunnel,
+            tracker: Tracker::default(),
+            receiver: None,
+            failure: None,
+        }
+    }
+
     /// Sends probes to the next peer. `mtu` is the size of the large one, bytes.
     async fn step(&mut self, mtu: Option<u32>) {
+        self.receiver.take_if(|receiver| receiver.is_outdated());
         if self.receiver.is_none() && (self.failure.is_none() || self.tracker.begins_round()) {
             self.open().await;
         }
@@ -134,21 +180,39 @@ impl Prober {
             return;
         };
         let sender = self.end.addr;
+        let overhead = self
+            .tunnel
+            .as_ref()
+            .map_or(0, |_| overlay::plan::WIREGUARD_OVERHEAD);
+        let mtu = mtu.map(|mtu| mtu.saturating_sub(overhead));
         let packets = [Size::Small, Size::Full].map(|size| Probe { sender, size }.encode(mtu));
-        if let Err(error) = sockets::send(self.end, peer, &packets) {
+        let sent = match (&self.tunnel, &self.receiver) {
+            (None, _) => sockets::send(self.end, peer, &packets),
+            (Some(_), Some(receiver)) => receiver.send(self.end, peer, &packets),
+            (Some(_), None) => return,
+        };
+        if let Err(error) = sent {
             // The peer reports the missing probes.
             tracing::debug!(%peer, %error, "can't send a probe");
         }
     }
 
     async fn open(&mut self) {
-        match Receiver::open(self.end.port).await {
+        let opened = match &self.tunnel {
+            Some(path) => Receiver::in_tunnel(path, self.end),
+            None => Receiver::open(self.end.port).await,
+        };
+        match opened {
             Ok(receiver) => {
                 (self.receiver, self.failure) = (Some(receiver), None);
                 self.tracker.forget_losses();
             }
             Err(error) => {
-                if self.failure.is_none() && !matches!(error, OpenError::LinkExists) {
+                // The overlay reports a tunnel that doesn't open.
+                if self.failure.is_none()
+                    && self.tunnel.is_none()
+                    && !matches!(error, OpenError::LinkExists)
+                {
                     tracing::warn!(%error, "can't receive the probes of other nodes");
                 }
                 self.failure = Some(error);

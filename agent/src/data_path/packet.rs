@@ -9,6 +9,8 @@ use std::net::Ipv4Addr;
 
 /// Protocol number in the Ethernet header: the first that IEEE 802 leaves to local use.
 pub const ETHER_TYPE: u16 = 0x88b5;
+/// Length of the VXLAN and Ethernet headers, bytes.
+pub const HEADER_BYTES: usize = 8 + 14;
 /// Length of the content after the Ethernet header, bytes.
 pub const CONTENT_BYTES: usize = 5;
 /// Size of the outer IP and UDP headers, bytes.

@@ -1,15 +1,17 @@
 //! Sends and receives probes.
 
 use super::DataPathEnd;
-use super::packet::{CONTENT_BYTES, ETHER_TYPE, Probe};
+use super::packet::{CONTENT_BYTES, ETHER_TYPE, HEADER_BYTES, Probe};
 use api::message;
 use api::model::{Message, PROBE_VNI};
 use overlay::linux::{Ns, Rtnl};
 use rtnetlink::LinkVxlan;
 use socket2::{Domain, Socket, Type};
 use std::io::{self, Read};
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -36,12 +38,39 @@ pub enum OpenError {
     Namespace(#[from] overlay::Error),
 }
 
-/// Socket on a VXLAN link that shares the UDP port of the networks. The link is alone in a namespace without a name, so
-/// the kernel removes both when the socket closes.
-pub struct Receiver(AsyncFd<Socket>);
+/// Socket at which probes arrive.
+pub struct Receiver {
+    socket: AsyncFd<Socket>,
+    /// Mount point and inode of the tunnel's namespace, if the socket is there.
+    tunnel: Option<(PathBuf, u64)>,
+}
 
 impl Receiver {
-    /// Creates the link on this UDP port.
+    /// Opens a UDP socket in the tunnel's namespace.
+    pub fn in_tunnel(path: &Path, end: DataPathEnd) -> Result<Self, OpenError> {
+        let inode = path.metadata()?.ino();
+        let socket = Ns::open(path)?.run(|| Ok(UdpSocket::bind((end.addr, end.port))))??;
+        socket.set_nonblocking(true)?;
+        Self::new(socket.into(), Some((path.into(), inode)))
+    }
+
+    /// Returns true if the socket belongs to a tunnel that has been closed.
+    pub fn is_outdated(&self) -> bool {
+        let is_gone = |(path, inode): &(PathBuf, u64)| {
+            !path.metadata().is_ok_and(|file| file.ino() == *inode)
+        };
+        self.tunnel.as_ref().is_some_and(is_gone)
+    }
+
+    /// Sends packets through the tunnel without waiting.
+    pub fn send(&self, end: DataPathEnd, peer: Ipv4Addr, packets: &[Vec<u8>]) -> io::Result<()> {
+        let to = SocketAddrV4::new(peer, end.port).into();
+        let send = |packet: &Vec<u8>| self.socket.get_ref().send_to(packet, &to).map(drop);
+        packets.iter().try_for_each(send)
+    }
+
+    /// Opens a socket on a VXLAN link that shares this UDP port with the networks. The link is alone in a namespace without a
+    /// name, so the kernel removes both when the socket closes.
     pub async fn open(port: u16) -> Result<Self, OpenError> {
         let ns = Ns::anonymous()?;
         // The request goes to the host's namespace, so that the link's UDP socket is there.
@@ -63,19 +92,26 @@ impl Receiver {
         let protocol = i32::from(ETHER_TYPE.to_be()).into();
         let kind = Type::DGRAM.nonblocking();
         let socket = ns.run(|| Ok(Socket::new(Domain::PACKET, kind, Some(protocol))))??;
+        Self::new(socket, None)
+    }
+
+    fn new(socket: Socket, tunnel: Option<(PathBuf, u64)>) -> Result<Self, OpenError> {
         // SAFETY: the descriptor is open, and the AsyncFd owns it until it is dropped.
         let registered = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) };
-        Ok(Self(registered.map_err(io::Error::from)?))
+        let socket = registered.map_err(io::Error::from)?;
+        Ok(Self { socket, tunnel })
     }
 
     /// Waits for a packet. Returns `None` if it is no probe. Cancel-safe.
     pub async fn next(&self) -> Option<Probe> {
-        let mut content = [0; CONTENT_BYTES];
+        let mut content = [0; HEADER_BYTES + CONTENT_BYTES];
         let read = self
-            .0
+            .socket
             .async_io(Interest::READABLE, |mut socket| socket.read(&mut content));
         let len = read.await.ok()?;
-        Probe::decode(content.get(..len)?)
+        // A VXLAN link removes the headers.
+        let start = self.tunnel.as_ref().map_or(0, |_| HEADER_BYTES);
+        Probe::decode(content.get(start..len)?)
     }
 }
 

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// Number of rounds without a probe after which a peer is reported.
 const ROUNDS_MAX: u8 = 5;
+/// Number of rounds for which a full-size probe confirms a path. Rounds before a switch are up to ten times as frequent.
+const CONFIRMED_ROUNDS: u8 = 10 * ROUNDS_MAX;
 /// Maximum number of peers in each list of the findings.
 const REPORTED_MAX: usize = 64;
 
@@ -20,6 +22,8 @@ const REPORTED_MAX: usize = 64;
 struct Missed {
     any: u8,
     full: u8,
+    /// True once a full-size probe has arrived.
+    has_arrived: bool,
 }
 
 /// Peers of this node.
@@ -80,6 +84,7 @@ impl Tracker {
         if probe.size == Size::Full || missed.any >= ROUNDS_MAX {
             missed.full = 0;
         }
+        missed.has_arrived |= probe.size == Size::Full;
         missed.any = 0;
         was_reported
     }
@@ -91,6 +96,12 @@ impl Tracker {
         }
     }
 
+    /// Returns the number of peers whose full-size probes arrive.
+    pub fn confirmed(&self) -> u32 {
+        let confirms = |missed: &Missed| missed.has_arrived && missed.full < CONFIRMED_ROUNDS;
+        self.peers.values().map(confirms).map(u32::from).sum()
+    }
+
     /// Returns the peers whose probes are missing.
     pub fn findings(&self) -> Findings {
         let peers = |is_reported: fn(&Missed) -> bool| {
@@ -100,7 +111,7 @@ impl Tracker {
         Findings {
             lost: peers(|missed| missed.any >= ROUNDS_MAX),
             large_lost: peers(|missed| missed.any < ROUNDS_MAX && missed.full >= ROUNDS_MAX),
-            problem: None,
+            ..Findings::default()
         }
     }
 }

@@ -55,6 +55,8 @@ commands! {
         set_autolock(): None = "clusterctl cluster update --autolock=true";
         set_closed_subnets(subnets: Vec<String>): None = "clusterctl cluster update[ --closed-subnet {}]";
         set_dashboard(): None = "clusterctl cluster update --dashboard https://NAME";
+        set_encryption(): Pause = "clusterctl cluster update --encrypt=true";
+        set_no_encryption(): Pause = "clusterctl cluster update --encrypt=false";
         set_name(): None = "clusterctl cluster update --name NAME";
         set_route_constraint(): Pause = "clusterctl cluster update --route-constraint CONSTRAINT";
         set_trusted_proxy(): None = "clusterctl cluster update --trusted-proxy SUBNET";

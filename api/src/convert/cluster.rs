@@ -23,6 +23,7 @@ impl From<&Cluster> for proto::Cluster {
             recovery: cluster.recovery.to_proto(),
             retiring: cluster.retiring.to_proto(),
             revoked: cluster.revoked.to_proto(),
+            encrypted: cluster.encrypted,
             lock: (cluster.lock != Autolock::default()).then(|| (&cluster.lock).into()),
         }
     }
@@ -47,6 +48,7 @@ impl TryFrom<proto::Cluster> for Cluster {
             },
             recovery: cluster.recovery.unwrap_or_default().try_into()?,
             revoked: read("Cluster", "revoked", cluster.revoked)?,
+            encrypted: cluster.encrypted,
             lock: match cluster.lock {
                 Some(lock) => lock.try_into()?,
                 None => Autolock::default(),
@@ -126,6 +128,7 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             more_address_pools: spec.more_address_pools.to_proto(),
             docker_tuning: spec.docker_tuning.clone(),
             closed_subnets: spec.closed_subnets.to_proto(),
+            encrypt: spec.encrypt,
             name: spec.name.clone(),
         }
     }
@@ -175,6 +178,7 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
             more_address_pools: read("ClusterSpec", "more_address_pools", spec.more_address_pools)?,
             docker_tuning: spec.docker_tuning,
             closed_subnets: read("ClusterSpec", "closed_subnets", spec.closed_subnets)?,
+            encrypt: spec.encrypt,
             name: spec.name,
         })
     }

@@ -37,6 +37,8 @@ pub struct Cluster {
     pub revoked: BTreeMap<NodeId, Timestamp>,
     /// Autolock: with a key, managers start locked.
     pub lock: Autolock,
+    /// All traffic of containers between nodes is encrypted. Follows [`ClusterSpec::encrypt`] once the new path works.
+    pub encrypted: bool,
 }
 
 impl Cluster {
@@ -115,6 +117,9 @@ pub struct ClusterSpec {
     /// Name in alerts and in the status; empty if the user has chosen none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// Asks to encrypt all traffic of containers between nodes. Absent until someone has chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypt: Option<bool>,
 }
 
 /// The link-local addresses. At one of them, a cloud gives out the credentials of the machine.
@@ -139,6 +144,7 @@ impl Default for ClusterSpec {
             docker_tuning: String::new(),
             closed_subnets: Vec::new(),
             name: String::new(),
+            encrypt: None,
         }
     }
 }

@@ -13,7 +13,7 @@ pub const SPARE_GATEWAY_POOL: Ipv4Net =
 /// Maximum number of nodes that exchange probes for one diagnosis.
 pub const PROBE_GROUP_MAX: usize = 100;
 /// Minimum time between the probes to two nodes. Limits a node's traffic in a cluster of any size.
-const PROBE_STEP_MIN: Duration = Duration::from_millis(200);
+pub const PROBE_STEP_MIN: Duration = Duration::from_millis(200);
 /// Minimum time between two probes to the same node.
 const PROBE_ROUND_MIN: Duration = Duration::from_secs(2);
 

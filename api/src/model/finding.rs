@@ -395,6 +395,8 @@ pub enum FindingKind {
     /// Small packets of other nodes arrive, and large ones don't.
     PathMtu,
     UnequalMtu,
+    /// Traffic between public addresses isn't encrypted, or a switch of the encryption waits.
+    Encryption,
     Clock,
     DiskFull,
     DiskReadOnly,
@@ -484,6 +486,7 @@ impl FindingKind {
             Self::PortClosed => "port_closed",
             Self::PathMtu => "path_mtu",
             Self::UnequalMtu => "unequal_mtu",
+            Self::Encryption => "encryption",
             Self::Clock => "clock",
             Self::DiskFull => "disk_full",
             Self::DiskReadOnly => "disk_read_only",

@@ -20,7 +20,8 @@ pub const LEVEL_0_3: u32 = 5;
 /// Level of 0.4.0: policies that stay with their volumes, lines of descent, services that outlast their removal, second
 /// factors, closed subnets and `x-allow`.
 pub const LEVEL_0_4: u32 = 6;
-/// Level of 0.5.0: the phases of releases, the health paths of routes, and setting back the times of a wrong clock.
+/// Level of 0.5.0: the phases of releases, the health paths of routes, setting back the times of a wrong clock, and the
+/// encryption of all traffic.
 pub const LEVEL_0_5: u32 = 7;
 /// Level of this release.
 pub const LEVEL: u32 = LEVEL_0_5;

@@ -173,6 +173,15 @@ pub struct NodeDescription {
     /// Reason why it can't.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_problem: String,
+    /// The node sends all traffic of containers through its tunnel.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypts_all: bool,
+    /// The node's kernel has no WireGuard, so its tunnel stops with the daemon.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypts_in_daemon: bool,
+    /// Number of nodes whose probes arrive on the path that the cluster is about to switch to.
+    #[serde(skip)]
+    pub trial_peers: u32,
     /// True if the node's release can store the addresses of containers that are no tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stores_containers: bool,

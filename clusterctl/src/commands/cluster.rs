@@ -1,5 +1,6 @@
 //! `clusterctl cluster ...`
 
+pub mod encryption;
 mod routes;
 
 use super::deploy::check_setting;
@@ -38,6 +39,7 @@ Examples:
   clusterctl cluster update --replace-after 1m --auto-rebalance=true
   clusterctl cluster update --task-history 5
   clusterctl cluster update --workers strict
+  clusterctl cluster update --encrypt=true
   clusterctl cluster update --acme-email you@example.com
   clusterctl cluster update --route-constraint node.labels.edge==true
   clusterctl cluster update --autolock=true   # prints the unlock key")]
@@ -56,6 +58,9 @@ Examples:
         /// Subnet that containers may not reach; may be repeated, replaces the list, and `none` clears it [new cluster: 169.254.0.0/16]
         #[arg(long, value_name = "SUBNET")]
         closed_subnet: Vec<String>,
+        /// Encrypt all traffic of containers between nodes, on 4790/udp; tests the port first, and restarts no task
+        #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+        encrypt: Option<bool>,
         /// Lock managers at each start until `clusterctl unlock` gets the unlock key
         #[arg(long, value_name = "true|false")]
         autolock: Option<bool>,
@@ -100,6 +105,7 @@ struct ClusterSettings {
     meta: Meta,
     spec: ClusterSpec,
     autolock: bool,
+    encrypted: bool,
     /// Absent if the leader's release has no routes.
     #[serde(skip_serializing_if = "Option::is_none")]
     routes: Option<routes::Shown>,
@@ -115,6 +121,7 @@ impl TryFrom<ClusterInfo> for ClusterSettings {
             meta: info.meta.context(missing)?.try_into()?,
             spec: info.spec.context(missing)?.try_into()?,
             autolock: info.autolock,
+            encrypted: info.encrypted,
             routes: info
                 .routes
                 .map(RouteSettings::try_from)
@@ -144,6 +151,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             workers,
             worker_exec,
             closed_subnet,
+            encrypt,
             autolock,
             routes,
         } => {
@@ -164,6 +172,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 strict_workers: workers.map(|workers| workers == Workers::Strict),
                 cert_expiry_ms: None,
                 docker_tuning: None,
+                encrypt: None,
                 name,
                 closed_subnets: (!closed_subnet.is_empty()).then(|| api::proto::StringList {
                     values: closed_subnet
@@ -174,9 +183,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 routes: routes.change()?,
             };
             if request == UpdateClusterRequest::default() {
+                if let Some(wanted) = encrypt {
+                    return encryption::switch(client, wanted).await;
+                }
                 bail!(
                     "nothing to change: give --name, --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
-                     --task-history, --workers, --worker-exec, --closed-subnet, --autolock or an option for routes"
+                     --task-history, --workers, --worker-exec, --closed-subnet, --encrypt, --autolock or an option for routes"
                 );
             }
             check_setting(client, request.routes.as_ref().map(|_| "routes")).await?;
@@ -207,6 +219,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 "" if was_locked => output::line(super::unlock_key::KEEP_OLD),
                 "" => Ok(()),
                 key => output::line(format!("\n{}", super::unlock_key::advice(key))),
+            }?;
+            match encrypt {
+                Some(wanted) => encryption::switch(client, wanted).await,
+                None => Ok(()),
             }
         }
     }
@@ -246,6 +262,17 @@ fn print(shown: &ClusterSettings) -> Result<()> {
             ),
         ),
         ("Data path", format!("{}/udp", spec.data_path_port)),
+        (
+            "Encryption",
+            match (shown.encrypted, spec.encrypt) {
+                (true, _) => format!("on, through {}/udp", spec.data_path().encrypted_port()),
+                (false, Some(true)) => format!(
+                    "starts once two or more nodes reach each other on {}/udp",
+                    spec.data_path().encrypted_port()
+                ),
+                (false, _) => "off".into(),
+            },
+        ),
         (
             "Workers",
             if spec.strict_workers {

@@ -31,7 +31,7 @@ pub struct Args {
     /// Prefix length of each network's subnet
     #[arg(long, value_name = "BITS", default_value_t = 20)]
     subnet_prefix: u32,
-    /// UDP port on which nodes exchange the packets of containers; encrypted networks use the next one [default: 4789]
+    /// UDP port on which nodes exchange the packets of containers; encrypted traffic uses the next one [default: 4789]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     data_path_port: Option<u16>,
     /// Subnet for the link between each node and its tasks [default: one that the node has no route to]
@@ -95,6 +95,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         listen_addr: String::new(),
         more_address_pools: Vec::new(),
         docker_tuning: String::new(),
+        encrypt_if_public: true,
     };
     let made = client.daemon().init(request).await?.into_inner();
     let node = api::convert::node_id(&made.node_id)?;

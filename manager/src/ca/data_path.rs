@@ -1,7 +1,7 @@
 //! Refusals of nodes that would not use the cluster's settings of the data path. Pure.
 
 use api::model::{
-    ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, NodeDescription, data_path_port,
+    ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, NodeDescription, data_path_port,
 };
 use api::state::State;
 use api::{advice, message};
@@ -23,16 +23,25 @@ pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
     )))
 }
 
-/// Returns the refusal of a joining node whose release would open a port with `x-allow` to everyone.
+/// Returns the refusal of a joining node whose release would send plain traffic, or open a port with `x-allow` to everyone.
 pub fn refuse_unguarded(state: &State, level: u32) -> Option<Status> {
     let mut services = state.services().values();
     (level < LEVEL_0_4 && services.any(|it| !it.spec.port_access.is_empty())).then(|| {
         Status::failed_precondition("a published port has x-allow, which this machine's clusterd would ignore; upgrade it, then join again")
-    })
+    }).or_else(|| refuse_plain(state, level))
+}
+
+fn refuse_plain(state: &State, level: u32) -> Option<Status> {
+    let cause = "the cluster encrypts all traffic between nodes, which this machine's clusterd can't do; upgrade it";
+    (level < LEVEL_0_5 && crate::encryption::is_on(state))
+        .then(|| Status::failed_precondition(cause))
 }
 
 /// Returns the refusal of a member that uses another port than the cluster, as it does after a downgrade.
 pub fn refuse_session(state: &State, node: &NodeDescription) -> Option<Status> {
+    if let Some(refusal) = refuse_plain(state, node.feature_level()) {
+        return Some(refusal);
+    }
     let port = state.cluster()?.spec.data_path_port;
     let used = data_path_port(node.data_path_port.into()).filter(|used| *used != port)?;
     let cure = match node.feature_level() < LEVEL_0_2 {

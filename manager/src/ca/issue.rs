@@ -93,6 +93,7 @@ mod tests {
             tokens: new_secrets(),
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
             recovery: Default::default(),
         }
     }

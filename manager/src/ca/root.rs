@@ -248,6 +248,7 @@ fn prove(ca: &ClusterCa, now: Timestamp) -> Result<(), String> {
         },
         revoked: BTreeMap::new(),
         lock: Default::default(),
+        encrypted: false,
         recovery: Default::default(),
     };
     let request = KeyRequest::generate().map_err(|e| e.to_string())?;
@@ -310,6 +311,7 @@ mod tests {
                 },
                 revoked: BTreeMap::new(),
                 lock: Default::default(),
+                encrypted: false,
                 recovery: Default::default(),
             };
             let csr = KeyRequest::generate().unwrap().csr_pem;

@@ -4,6 +4,7 @@ mod routes;
 
 use super::{Change, Control, validate};
 use crate::refusal::{OLD_MANAGER, Refusal};
+use crate::{encryption, findings};
 use api::convert;
 use api::message;
 use api::model::{Cluster, LEVEL_0_2, RouteSettings};
@@ -28,13 +29,25 @@ fn info(cluster: &Cluster, routes: &RouteSettings) -> ClusterInfo {
         meta: Some(Meta::from(&cluster.meta)),
         spec: Some(ClusterSpec::from(&cluster.spec)),
         autolock: cluster.lock.key.is_some(),
+        encrypted: cluster.encrypted,
         routes: Some(routes.into()),
         ..ClusterInfo::default()
     }
 }
 
 pub async fn inspect(control: &Control, _: InspectClusterRequest) -> Result<ClusterInfo, Status> {
-    let look = |state: &State| there(state).map(|cluster| info(cluster, state.route_settings()));
+    let look = |state: &State| {
+        there(state).map(|cluster| {
+            let mut info = info(cluster, state.route_settings());
+            info.unfinished_switch = findings::encryption::unfinished_switch(state)
+                .as_ref()
+                .map(Into::into);
+            info.add_remarks(
+                findings::encryption::in_daemon(state).map(|note| message!("Note: {}", note.cause)),
+            );
+            info
+        })
+    };
     Ok(control.read(look).await??)
 }
 
@@ -72,6 +85,21 @@ pub async fn update(
             }
             if let Some(list) = &request.closed_subnets {
                 spec.closed_subnets = super::open_ports::closed_subnets(state, &list.values)?;
+            }
+            if let Some(wanted) = request.encrypt {
+                if let Some(obstacle) =
+                    encryption::obstacle(state).filter(|_| wanted && !old.encrypted)
+                {
+                    return Err(Refusal::first(obstacle));
+                }
+                if state.level() < api::model::LEVEL_0_5 {
+                    return Err(Refusal::first(OLD_MANAGER));
+                }
+                spec.encrypt = Some(wanted);
+                // A single node has no path to test.
+                if state.nodes().len() == 1 {
+                    cluster.encrypted = wanted;
+                }
             }
             let guards = |spec: &api::model::ClusterSpec| {
                 (

@@ -22,6 +22,8 @@ struct Table {
     /// True for the nodes that send probes.
     nodes: BTreeMap<Ipv4Addr, bool>,
     mtu: u32,
+    encrypted: bool,
+    switching: bool,
 }
 
 /// Returns the smallest MTU of all nodes in bytes. Nodes that are down count, so that a failure changes no link. `None` while
@@ -86,6 +88,8 @@ impl Table {
         let mtu = smallest_mtu(state).unwrap_or_default();
         Self {
             guards: guards(state),
+            encrypted: crate::encryption::is_on(state),
+            switching: crate::encryption::is_switching(state),
             nodes,
             mtu,
         }
@@ -99,6 +103,8 @@ impl Table {
     fn message(&self, addrs: impl IntoIterator<Item = Ipv4Addr>) -> Members {
         let mut message = Members {
             mtu: self.mtu,
+            encrypted: self.encrypted,
+            switching: self.switching,
             guards: self.guards.clone(),
             ..Members::default()
         };
@@ -190,7 +196,7 @@ mod tests {
             others: vec![addr(2), addr(3)],
             removed: vec![],
             mtu: 1_400,
-            guards: None,
+            ..Members::default()
         };
         assert_eq!(MemberList::default().open(&state, true), expected);
     }

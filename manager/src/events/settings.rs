@@ -39,6 +39,15 @@ pub(super) fn cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Option<Cl
         ("worker-exec", a.worker_exec != b.worker_exec),
         ("workers", a.strict_workers != b.strict_workers),
         ("closed-subnet", a.closed_subnets != b.closed_subnets),
+        ("encrypt", a.encrypt != b.encrypt),
+        (
+            "traffic between nodes is now encrypted",
+            !old.encrypted && new.encrypted,
+        ),
+        (
+            "traffic between nodes is no longer encrypted",
+            old.encrypted && !new.encrypted,
+        ),
         ("cert-expiry", a.cert_expiry_ms != b.cert_expiry_ms),
         ("auto-rebalance", a.auto_rebalance != b.auto_rebalance),
         ("data-path-port", a.data_path_port != b.data_path_port),

@@ -2,10 +2,9 @@
 
 use super::{NAMED, subject};
 use crate::dispatch::smallest_mtu;
+use crate::encryption;
 use api::model::Severity::{Fault, Warning};
-use api::model::{
-    DATA_PATH_PORT, Finding, FindingKind as Kind, Node, NodeId, Subject, probe_round,
-};
+use api::model::{Finding, FindingKind as Kind, Node, NodeId, Subject, probe_round};
 use api::state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,6 +14,7 @@ use std::time::Duration;
 pub fn findings(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<Finding> {
     let mut found = lost_probes(state, sessions);
     found.extend(unequal_mtus(state));
+    found.extend(super::encryption::warning(state));
     found
 }
 
@@ -45,9 +45,7 @@ fn lost_probes(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<Find
         .map(|node| (node.addr, node))
         .collect();
     let senders = |addrs: &[Ipv4Addr]| named(addrs.iter().filter_map(|a| nodes.get(a).copied()));
-    let port = state
-        .cluster()
-        .map_or(DATA_PATH_PORT, |cluster| cluster.spec.data_path_port);
+    let port = encryption::port(state, encryption::is_on(state));
     let mtu = smallest_mtu(state).unwrap_or_default();
     let mut found = Vec::new();
     for node in nodes.values() {

@@ -17,6 +17,7 @@ mod clocks;
 pub(crate) mod data_changes;
 pub(crate) mod data_path;
 pub(crate) mod dns;
+pub(crate) mod encryption;
 pub(crate) mod health;
 pub(crate) mod jobs;
 pub(crate) mod load;
@@ -141,11 +142,6 @@ impl Survey {
         cluster.map_or_else(DataPath::default, |cluster| cluster.spec.data_path())
     }
 
-    fn has_encrypted_network(&self) -> bool {
-        let mut networks = self.state.networks().values();
-        networks.any(|network| network.spec.encrypted)
-    }
-
     fn examiner_name(&self) -> &str {
         let node = self.state.nodes().get(&self.examiner);
         node.map_or("the manager", |node| &node.description.hostname)
@@ -161,6 +157,8 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
     }
     findings.extend(clocks::of_cluster(survey));
     findings.extend(paths::of_cluster(survey));
+    findings.extend(encryption::warning(&survey.state));
+    findings.extend(encryption::in_daemon(&survey.state));
     findings.extend(survey.known.iter().cloned());
     causes::link(&survey.state, &mut findings);
     recovery::advise(&survey.state, &mut findings, survey.now);

@@ -2,6 +2,7 @@
 
 use super::machine::with_defects;
 use super::{Answer, Observation, Survey, few, names, of_machine, subject};
+use crate::encryption::{is_switching, uses_tunnel};
 use api::advice;
 use api::findings::cures;
 use api::model::Cure;
@@ -99,10 +100,11 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
             ..with_defects(&known.defects)
         },
     };
-    let is_encrypting = survey.has_encrypted_network();
+    let is_encrypting = uses_tunnel(&survey.state);
     // The node's own WireGuard has the port then.
     let used = &mut facts.used_ports;
-    used.retain(|used| !is_encrypting || used.purpose() != PortUse::Encrypted);
+    let has_port = is_encrypting || is_switching(&survey.state);
+    used.retain(|used| !has_port || used.purpose() != PortUse::Encrypted);
     found.extend(of_machine(&object, &facts));
     found.extend(encryption(
         node,
@@ -126,7 +128,7 @@ pub(crate) fn of_reports(
     state: &State,
     twin_of: impl Fn(NodeId) -> Option<Ipv4Addr>,
 ) -> Vec<Finding> {
-    let is_encrypting = state.networks().values().any(|it| it.spec.encrypted);
+    let is_encrypting = uses_tunnel(state);
     let mut found = Vec::new();
     for node in state.nodes().values() {
         if node.status.state == NodeState::Ready {

@@ -1,6 +1,7 @@
 //! Findings about the network between the nodes: closed ports and MTUs.
 
 use super::{Probes, Survey, few, names, subject};
+use crate::encryption;
 use api::advice;
 use api::model::Severity::{Fault, Warning};
 use api::model::{Finding, FindingKind as Kind, Node, NodeId, PROBE_GROUP_MAX, Severity, Subject};
@@ -129,6 +130,7 @@ struct UdpPort {
 
 /// Returns the findings about the probes that a node should have received.
 fn udp_ports(survey: &Survey, node: &Node, paths: &[&Path]) -> Vec<Finding> {
+    let is_on = encryption::is_on(&survey.state);
     let plain = UdpPort {
         number: survey.data_path().port,
         users: "networks and published ports",
@@ -137,19 +139,25 @@ fn udp_ports(survey: &Survey, node: &Node, paths: &[&Path]) -> Vec<Finding> {
     };
     let encrypted = UdpPort {
         number: survey.data_path().encrypted_port(),
-        users: "encrypted networks",
-        severity: if survey.has_encrypted_network() {
+        users: if is_on {
+            plain.users
+        } else {
+            "encrypted networks"
+        },
+        severity: if encryption::uses_tunnel(&survey.state) {
             Fault
         } else {
             Warning
         },
         arrived: |result| result.encrypted_bytes,
     };
-    let mut found = Vec::from_iter(closed(node, &plain, paths));
-    found.extend(closed(node, &encrypted, paths));
+    let used = Vec::from_iter((!is_on).then_some(plain).into_iter().chain([encrypted]));
+    let mut found = Vec::from_iter(used.iter().filter_map(|port| closed(node, port, paths)));
     // A narrow path affects both ports, and has one cure.
-    let narrow = |port| narrow(node, port, paths, survey.mtu);
-    found.extend(narrow(&plain).or_else(|| narrow(&encrypted)));
+    found.extend(
+        used.iter()
+            .find_map(|port| narrow(node, port, paths, survey.mtu)),
+    );
     found
 }
 

@@ -2,6 +2,7 @@
 
 use super::{
     link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_mtu, set_neigh, vxlan_link},
+    netns::Ns,
     read::{links, read_neigh},
     rtnl::Rtnl,
 };
@@ -20,6 +21,7 @@ use rtnetlink::{IpVersion, RouteMessageBuilder};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
+    os::fd::{AsFd, AsRawFd},
 };
 
 /// Priority of the routing rules, by which they are recognised as the overlay's own.
@@ -28,10 +30,18 @@ const RULE_PRIORITY: u32 = 4789;
 const PROTECTED: RuleAttribute = RuleAttribute::Protocol(RouteProtocol::Kernel);
 
 /// Creates the link for the node with the advertise address `node`, unless it exists with the same settings.
+/// Its UDP socket belongs to the namespace of `underlay`. A link with other settings is deleted even if that is missing, so
+/// that a tunnel which can't start leaves no plain link.
 ///
 /// # Errors
 /// The kernel's refusal, for example because another program uses the VNI.
-pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan, node: Ipv4Addr) -> Result<()> {
+pub async fn create_ingress_link(
+    host: &Ns,
+    rtnl: &Rtnl,
+    underlay: Result<&Rtnl>,
+    vxlan: &Vxlan,
+    node: Ipv4Addr,
+) -> Result<()> {
     let own = ingress_addr(node);
     let mut links = links(rtnl).await?.into_iter();
     let existing = links.find(|link| link.name == INGRESS_IF);
@@ -53,9 +63,11 @@ pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan, node: Ipv4Addr) -> 
         }
         let message = vxlan_link(INGRESS_IF, vxlan)
             .address(mac_of(own).to_vec())
+            .setns_by_fd(host.as_fd().as_raw_fd())
             .up()
             .build();
-        rtnl.link()
+        underlay?
+            .link()
             .add(message)
             .execute()
             .await

@@ -22,7 +22,7 @@ use std::{
 /// Size of VXLAN's headers in bytes. Overlay networks have this much less MTU than the underlay.
 const VXLAN_OVERHEAD: u32 = 50;
 /// Size of WireGuard's headers over IPv4 in bytes.
-const WIREGUARD_OVERHEAD: u32 = 60;
+pub const WIREGUARD_OVERHEAD: u32 = 60;
 /// Size of the IPv4 and TCP headers in bytes.
 const TCP_OVERHEAD: u32 = 40;
 /// MTU of Ethernet in bytes, which clients of published ports assume.
@@ -45,13 +45,34 @@ pub struct NodeParams {
     pub pool: Ipv4Net,
     /// True if this node's kernel has IPv6.
     pub has_ipv6: bool,
+    /// True if all networks and published ports use the tunnel.
+    pub encrypts_all: bool,
 }
 
 impl NodeParams {
     /// Returns the MTU of overlay networks in bytes.
     #[must_use]
     pub fn overlay_mtu(&self) -> u32 {
-        self.underlay_mtu.saturating_sub(VXLAN_OVERHEAD)
+        let below = match self.encrypts_all {
+            true => self.tunnel_mtu(),
+            false => self.underlay_mtu,
+        };
+        below.saturating_sub(VXLAN_OVERHEAD)
+    }
+
+    /// Returns the settings of a VXLAN link. `encrypted` puts it into the tunnel even if the cluster's other traffic is plain.
+    #[must_use]
+    pub fn vxlan(&self, vni: u32, mtu: u32, encrypted: bool) -> Vxlan {
+        let (local, port) = match encrypted || self.encrypts_all {
+            true => (self.vtep, self.encrypted_port()),
+            false => (self.local_addr, self.vxlan_port),
+        };
+        Vxlan {
+            vni,
+            local,
+            port,
+            mtu,
+        }
     }
 
     /// Returns the MTU in bytes of the link for published ports. It carries whatever a client or a task sends, if need be
@@ -257,18 +278,7 @@ fn network_state(params: &NodeParams, network: &Network) -> NetworkState {
     let mut state = NetworkState {
         bridge: true,
         vxlan: Some((
-            Vxlan {
-                vni: network.vni,
-                local: match network.encrypted {
-                    true => params.vtep,
-                    false => params.local_addr,
-                },
-                port: match network.encrypted {
-                    true => params.encrypted_port(),
-                    false => params.vxlan_port,
-                },
-                mtu: params.network_mtu(network),
-            },
+            params.vxlan(network.vni, params.network_mtu(network), network.encrypted),
             true,
         )),
         ..NetworkState::default()

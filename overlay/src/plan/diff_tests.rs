@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use std::sync::Arc;
 
 const PARAMS: fn() -> NodeParams = || NodeParams {
+    encrypts_all: false,
     vtep: Ipv4Addr::new(192, 168, 0, 1),
     vxlan_port: 4789,
     local_addr: Ipv4Addr::new(192, 168, 0, 1),

@@ -297,12 +297,15 @@ fn element(key: &ChainKey) -> String {
     format!("{} . {} : goto {}", key.1, key.2, name(key))
 }
 
-/// Returns a node's element of `entry_nodes`, and that of `own_targets`.
+/// Returns a node's element of `entry_nodes`, and those of `own_targets`: each of its addresses with the one on the link.
 fn node_elements(node: Ipv4Addr) -> (String, String) {
     let addr = ingress_addr(node);
     let mac = show_mac(mac_of(addr));
     let mark = ingress_mark(node);
-    (format!("{mac} : {mark:#x}"), format!("{node} . {addr}"))
+    (
+        format!("{mac} : {mark:#x}"),
+        format!("{node} . {addr}, {addr} . {addr}"),
+    )
 }
 
 /// Returns the number of rules of each chain in the commands of [`IngressRules::replace`].
@@ -339,6 +342,9 @@ fn elements(entries: &str) -> String {
 
 /// A node that connects to its own task through this node gets this node's address as its source: it would drop packets
 /// from its own address as forged. Only replies return through the entry node: an ICMP error about a reply goes to the task.
+///
+/// A switch of the encryption replaces the link. Meanwhile its packets must not take the default route, and its connections
+/// must stay known, which they wouldn't with `masquerade`.
 fn render(
     own: IngressNode,
     chains: &str,
@@ -351,6 +357,7 @@ fn render(
     let (from_clients, from_nodes) = (elements(from_clients), elements(from_nodes));
     let (nodes, own_targets) = (elements(nodes), elements(own_targets));
     let segment_max = own.segment_max;
+    let on_link = ingress_addr(own.addr);
     let behind_nat = match own.addr == own.local_addr {
         true => String::new(),
         false => format!(
@@ -410,11 +417,14 @@ table ip {INGRESS_TABLE} {{
 		type filter hook postrouting priority -150; policy accept;
 		oifname "{INGRESS_IF}" tcp flags syn tcp option maxseg size set {segment_max}
 		oifname "{INGRESS_IF}" meta mark set 0
+		oifname "{INGRESS_IF}" accept
+		ip daddr . ip daddr @own_targets drop
+		ct direction reply ct original ip daddr {on_link} oifname != "{tasks}" drop
 	}}
 	chain nat_post {{
 		type nat hook postrouting priority 99; policy accept;
-		oifname "{INGRESS_IF}" ip saddr 127.0.0.0/8 masquerade
-		oifname "{INGRESS_IF}" ip saddr . ip daddr @own_targets masquerade
+		oifname "{INGRESS_IF}" ip saddr 127.0.0.0/8 snat to {on_link}
+		oifname "{INGRESS_IF}" ip saddr . ip daddr @own_targets snat to {on_link}
 	}}
 }}
 "#

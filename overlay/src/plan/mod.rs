@@ -24,7 +24,8 @@ mod vips;
 
 pub use apply::apply;
 pub use desired::{
-    LocalTask, NodeParams, add_guest, add_proxy, desired, is_internal, keep_inherited,
+    LocalTask, NodeParams, WIREGUARD_OVERHEAD, add_guest, add_proxy, desired, is_internal,
+    keep_inherited,
 };
 pub use diff::{NetworkOp, Op, TaskOp, diff, diff_network, diff_task};
 pub use firewall::{

@@ -73,7 +73,7 @@ impl State {
         adopting: bool,
     ) -> Result<(Ipv4Addr, Vec<PortReservation>)> {
         plan::validate_task(&self.view, task)?;
-        self.follow_mtu().await?;
+        self.follow_data_path().await?;
         for port in &task.ports {
             if let Some(other) = self.publisher(port.protocol, port.published) {
                 return Err(Error::PortTaken {
@@ -88,7 +88,7 @@ impl State {
             self.view
                 .networks
                 .get(id)
-                .is_some_and(|network| network.encrypted)
+                .is_some_and(|network| network.encrypted || self.view.data_path.encrypted)
         };
         if networks.any(|attachment| is_encrypted(&attachment.network)) {
             match self.open_tunnel().await {

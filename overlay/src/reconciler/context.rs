@@ -35,11 +35,6 @@ impl Context {
         self.netns_dir.join(format!("{NETWORK_PREFIX}{vni}"))
     }
 
-    /// Returns the mount point of the namespace that only has the encrypted link.
-    pub fn tunnel_path(&self) -> PathBuf {
-        self.netns_dir.join("encrypted")
-    }
-
     pub fn proxy_path(&self) -> PathBuf {
         self.netns_dir.join("proxy")
     }

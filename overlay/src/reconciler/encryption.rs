@@ -1,6 +1,6 @@
-//! The encrypted link to the other nodes: opened while a network of this node needs it, with keys that change.
+//! The encrypted link to the other nodes: opened while the cluster or a network of this node needs it, with keys that change.
 
-use super::state::State;
+use super::{problems::Topic, state::State};
 use crate::{
     Config, Error, Report, Result,
     linux::{
@@ -9,6 +9,7 @@ use crate::{
     },
     plan::NodeState,
 };
+use message::message;
 use std::{
     collections::BTreeMap,
     path::PathBuf,
@@ -44,6 +45,7 @@ impl EncryptionState {
             }
         };
         let backend = find_backend(host).await.map_err(|error| error.to_string());
+        report.encrypts_in_daemon = backend == Ok(Backend::UserSpace);
         match &backend {
             Ok(_) => report.encryption_key = show_public_key(&keys.public),
             Err(reason) => report.encryption_problem.clone_from(reason),
@@ -109,7 +111,7 @@ impl State {
         let tunnel = match &mut encryption.tunnel {
             Some(tunnel) => tunnel,
             closed => {
-                let path = context.tunnel_path();
+                let path = context.config.tunnel_path();
                 let (own, port, mtu) = (params.vtep, settings.port, params.tunnel_mtu());
                 closed.insert(Tunnel::open(&context.rtnl, &path, backend, own, port, mtu).await?)
             }
@@ -117,19 +119,44 @@ impl State {
         tunnel.set(&settings).await
     }
 
-    /// Opens the encrypted link if a desired network needs it, or closes it if none does.
-    pub async fn reconcile_tunnel(&mut self, desired: &NodeState) -> Result<()> {
+    fn needs_tunnel(&self, state: &NodeState) -> bool {
         let params = &self.context.params;
-        let needs = |state: &NodeState| {
-            let vxlans = state.networks.values().filter_map(|network| network.vxlan);
-            vxlans
-                .into_iter()
-                .any(|(vxlan, _)| params.is_encrypted(&vxlan))
+        let mut vxlans = state.networks.values().filter_map(|network| network.vxlan);
+        params.encrypts_all || vxlans.any(|(vxlan, _)| params.is_encrypted(&vxlan))
+    }
+
+    /// Opens the encrypted link if traffic or probes need it. A failure is an error only in the first case.
+    pub async fn prepare_tunnel(&mut self, desired: &NodeState) -> Result<()> {
+        let is_needed = self.needs_tunnel(desired);
+        let opened = match is_needed || self.view.data_path.switching {
+            true => self.open_tunnel().await,
+            false => Ok(()),
         };
-        if needs(desired) {
-            return self.open_tunnel().await;
-        }
-        if self.adoption_finished && !needs(&self.actual) {
+        let port = self.context.params.encrypted_port();
+        let failure = opened
+            .as_ref()
+            .err()
+            .filter(|_| self.encryption.backend.is_ok());
+        let problem = failure.map(|error| {
+            message!(
+                "the encryption can't start on {port}/udp: {error}";
+                "if `ss -lunp` shows another program on that port, stop it"
+            )
+        });
+        self.problems.set(Topic::Tunnel, problem);
+        if is_needed { opened } else { Ok(()) }
+    }
+
+    /// Reports the path that the links now use, and closes the encrypted link if nothing needs it.
+    pub async fn settle_tunnel(&mut self, desired: &NodeState) -> Result<()> {
+        let encrypts_all = self.context.params.encrypts_all;
+        self.report.send_if_modified(|report| {
+            std::mem::replace(&mut report.encrypts_all, encrypts_all) != encrypts_all
+        });
+        let is_needed = self.view.data_path.switching
+            || self.needs_tunnel(desired)
+            || self.needs_tunnel(&self.actual);
+        if self.adoption_finished && !is_needed {
             return self.close_tunnel().await;
         }
         Ok(())
@@ -137,7 +164,7 @@ impl State {
 
     /// Closes the encrypted link, also one that an earlier daemon has left.
     pub async fn close_tunnel(&mut self) -> Result<()> {
-        let path = self.context.tunnel_path();
+        let path = self.context.config.tunnel_path();
         match self.encryption.tunnel.take() {
             Some(tunnel) => tunnel.remove(&path).await,
             None if path.exists() => Ns::unmount(&path),
@@ -146,9 +173,13 @@ impl State {
     }
 
     /// Makes a new key if the current one is old, and tells it to the managers.
+    ///
+    /// While all traffic is encrypted, the key stays: a node whose daemon is stopped, or has no manager, would miss the new
+    /// one and lose all its connections to this node. WireGuard replaces the keys of sessions every two minutes anyway.
     pub fn renew_key(&mut self) {
         let encryption = &mut self.encryption;
         if encryption.backend.is_err()
+            || self.view.data_path.encrypted
             || encryption.next.is_some()
             || Instant::now() < encryption.expires
         {

@@ -31,6 +31,8 @@ pub struct Overlay {
     report: watch::Receiver<Report>,
     dashboard: watch::Receiver<Option<DashboardSocket>>,
     proxy: ProxyClient,
+    /// Mount point of the tunnel's namespace, which exists while the tunnel is open.
+    pub tunnel_path: std::path::PathBuf,
     actor: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -61,6 +63,7 @@ impl Overlay {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (applied_tx, applied) = watch::channel(0);
         let (report_tx, report) = watch::channel(Report::default());
+        let tunnel_path = config.tunnel_path();
         let proxy = ProxyClient::new(&config.run_dir);
         let actor = Actor::start(config, local, queue, views, applied_tx, report_tx).await?;
         Ok(Self {
@@ -69,6 +72,7 @@ impl Overlay {
             applied,
             report,
             dashboard: actor.watch_dashboard(),
+            tunnel_path,
             proxy,
             actor: Mutex::new(Some(tokio::spawn(actor.run()))),
         })

@@ -8,7 +8,7 @@ use crate::{
         IngressTable, PortReservation, blocking, create_ingress_link, delete_ingress_link,
         set_ingress_nodes, set_sysctl,
     },
-    plan::{INGRESS_IF, INGRESS_VNI, IngressNode, IngressRules, Vxlan},
+    plan::{INGRESS_IF, INGRESS_VNI, IngressNode, IngressRules},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -96,18 +96,8 @@ impl State {
         let own = self.context.params.vtep;
         let mut others = ingress.nodes.clone();
         others.remove(&own);
-        if self.ingress.nodes.as_ref() != Some(&others) {
-            create_ingress_link(&self.context.rtnl, &self.ingress_vxlan(), own).await?;
-            let loose = || {
-                // The senders are clients, whose addresses are routed elsewhere.
-                set_sysctl(&format!("ipv4/conf/{INGRESS_IF}/rp_filter"), "2");
-                // Replies to the node's own programs that connect through the loopback.
-                set_sysctl(&format!("ipv4/conf/{INGRESS_IF}/route_localnet"), "1");
-            };
-            self.context.thread.run(loose).await?;
-            set_ingress_nodes(&self.context.rtnl, &others).await?;
-            self.ingress.nodes = Some(others);
-        }
+        // Without the link, the ports still lead to this node's own tasks.
+        let linked = self.link_nodes(others).await;
         let locals = self.locals().filter(|local| local.attached);
         let locals: BTreeMap<TaskId, Ipv4Addr> = locals
             .map(|local| (local.net.id.clone(), local.gateway_addr))
@@ -122,17 +112,31 @@ impl State {
         };
         let rules = IngressRules::new(node, &ingress, &locals, &closed.collect());
         let set = |table: &mut IngressTable| table.set(rules);
-        self.ingress.with_table(set).await
+        self.ingress.with_table(set).await.and(linked)
     }
 
-    fn ingress_vxlan(&self) -> Vxlan {
-        let params = &self.context.params;
-        Vxlan {
-            vni: INGRESS_VNI,
-            local: params.local_addr,
-            port: params.vxlan_port,
-            mtu: params.ingress_mtu(),
+    /// Creates the link to the other nodes, and the ways to them.
+    async fn link_nodes(&mut self, others: BTreeSet<Ipv4Addr>) -> Result<()> {
+        if self.ingress.nodes.as_ref() == Some(&others) {
+            return Ok(());
         }
+        let (context, params) = (&self.context, &self.context.params);
+        let underlay = match params.encrypts_all {
+            true => self.encryption.underlay(),
+            false => Ok(&*context.rtnl),
+        };
+        let vxlan = params.vxlan(INGRESS_VNI, params.ingress_mtu(), false);
+        create_ingress_link(&context.host, &context.rtnl, underlay, &vxlan, params.vtep).await?;
+        let loose = || {
+            // The senders are clients, whose addresses are routed elsewhere.
+            set_sysctl(&format!("ipv4/conf/{INGRESS_IF}/rp_filter"), "2");
+            // Replies to the node's own programs that connect through the loopback.
+            set_sysctl(&format!("ipv4/conf/{INGRESS_IF}/route_localnet"), "1");
+        };
+        context.thread.run(loose).await?;
+        set_ingress_nodes(&context.rtnl, &others).await?;
+        self.ingress.nodes = Some(others);
+        Ok(())
     }
 
     /// Reserves new ports and frees those that are no longer published.

@@ -5,17 +5,18 @@ use crate::{Result, linux::uplink_mtu, plan::NodeParams};
 use std::sync::Arc;
 
 impl State {
-    /// Takes the view's MTU over. The next reconciliation changes the links to it.
-    pub async fn follow_mtu(&mut self) -> Result<()> {
+    /// Takes the view's MTU and encryption over. The next reconciliation changes the links.
+    pub async fn follow_data_path(&mut self) -> Result<()> {
         let old = self.context.params;
         let smallest = self.view.data_path.mtu.unwrap_or(old.uplink_mtu);
         let new = NodeParams {
             underlay_mtu: smallest.min(old.uplink_mtu),
+            encrypts_all: self.view.data_path.encrypted,
             ..old
         };
         if new != old {
-            self.encryption.set_mtu(new.tunnel_mtu()).await?;
             self.set_params(new);
+            self.encryption.set_mtu(new.tunnel_mtu()).await?;
         }
         let networks = self.view.networks.values();
         let warnings = networks.filter_map(|network| new.fragments_warning(network));

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 pub(super) enum Topic {
     Firewalls,
     Fragments,
+    Tunnel,
 }
 
 /// Writer of [`Report::problems`].

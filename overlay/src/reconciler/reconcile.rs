@@ -11,12 +11,12 @@ const RETRY: Duration = Duration::from_secs(1);
 impl State {
     /// Brings the node to the desired state. Failures are logged and tried again by an early resync.
     pub async fn reconcile(&mut self) {
-        let followed = self.follow_mtu().await;
+        let followed = self.follow_data_path().await;
         let mut desired = plan::desired(&self.context.params, &self.view, self.locals());
         let guests = self.plan_guests(&mut desired);
         let proxy = self.plan_proxy(&mut desired);
         plan::keep_inherited(&mut desired, &self.inherited);
-        let tunnel = self.reconcile_tunnel(&desired).await;
+        let tunnel = self.prepare_tunnel(&desired).await;
         let guarded = self.reconcile_guards(&desired).await;
         let limited = self.view.guards.ports.iter();
         let unguarded = limited.filter(|it| guarded.is_err() && it.allow.is_some());
@@ -43,6 +43,7 @@ impl State {
 
         self.reconcile_companion().await;
         errors.extend(self.reconcile_routes(proxy).await.err());
+        errors.extend(self.settle_tunnel(&desired).await.err());
         for error in &errors {
             tracing::warn!(%error, "can't bring the network to its desired state; retrying");
         }

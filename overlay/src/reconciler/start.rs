@@ -62,6 +62,7 @@ impl State {
             underlay_mtu,
             pool,
             has_ipv6: Path::new("/proc/sys/net/ipv6").exists(),
+            encrypts_all: false,
         };
         if let Some(local) = &local {
             local.set_nat_addr(params.nat_addr()).await?;

@@ -86,7 +86,11 @@ impl<'a> Needs<'a> {
             let network = view.state.networks().get(id);
             network.is_some_and(|network| network.spec.encrypted)
         };
-        let encrypted = networks.iter().any(is_encrypted);
+        let encrypts_all = view
+            .state
+            .cluster()
+            .is_some_and(|cluster| cluster.encrypted);
+        let encrypted = encrypts_all || networks.iter().any(is_encrypted);
         let most = template.placement.max_replicas_per_node;
         let mut per_node = BTreeMap::new();
         if most.is_some() {

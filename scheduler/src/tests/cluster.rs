@@ -91,6 +91,7 @@ impl TestCluster {
             recovery: Default::default(),
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
         };
         self.apply(vec![Op::CreateCluster(Box::new(settings))]);
     }

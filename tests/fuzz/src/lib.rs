@@ -175,6 +175,7 @@ pub fn csr(bytes: &[u8]) {
             tokens: ca::new_secrets(),
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
             recovery: Default::default(),
         }
     });

@@ -116,6 +116,7 @@ impl World {
             retiring: None,
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
             recovery: Default::default(),
             tokens: JoinSecrets {
                 worker: "worker".into(),

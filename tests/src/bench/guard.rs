@@ -76,6 +76,7 @@ impl Model {
             retiring: None,
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
             tokens: JoinSecrets {
                 worker: "w".into(),
                 manager: "m".into(),

@@ -180,6 +180,7 @@ fn cluster(id: u128) -> Cluster {
         recovery: Default::default(),
         revoked: BTreeMap::new(),
         lock: Default::default(),
+        encrypted: false,
     }
 }
 

@@ -70,6 +70,7 @@ pub(super) fn storable<'a>(
             .strains
             .retain(|it| !matches!(it.kind, StrainKind::Lookups | StrainKind::BinEmptied));
         stored.bin.clear();
+        stored.encrypts_in_daemon = false;
         stored
             .largest_on_disk
             .take_if(|user| user.kind == api::model::DiskUse::Bin);

@@ -698,6 +698,14 @@ fn machines() -> Scenes {
             }),
         ),
         (
+            "doctor: plain traffic between public addresses",
+            doctor(|it| {
+                *it = survey_with(vec![Op::RaiseLevel(LEVEL)], |node| {
+                    node.description.level = LEVEL
+                })
+            }),
+        ),
+        (
             "doctor: a node is down",
             doctor(|it| {
                 (it.seen(3).answer, it.seen(3).has_session) = (

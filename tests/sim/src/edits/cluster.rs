@@ -98,6 +98,7 @@ impl Cluster {
             recovery: Default::default(),
             revoked: Default::default(),
             lock: Default::default(),
+            encrypted: false,
         };
         let repository = Repository {
             name: REPOSITORY.into(),

@@ -31,6 +31,7 @@ fn the_third_machine_brings_three_managers() {
     let scenario = || -> Result<()> {
         let client = machines.client();
         client.ok("clusterctl machine init node1; clusterctl machine add node2")?;
+        client.ok("clusterctl cluster inspect | grep 'on, through 4790/udp'")?;
         same(nodes(client, "/spec/role")?, "manager worker")?;
 
         client.ok("XDG_CONFIG_HOME=~/other clusterctl machine init node3")?;

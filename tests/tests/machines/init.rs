@@ -18,7 +18,10 @@ fn flask_redis_counts_across_two_fresh_machines() {
         let printed = client.ok("clusterctl machine init root@node1 root@node2")?;
         contains(&printed, &["The context node1 leads to this cluster"])?;
         same(nodes(client, "/spec/role")?, "manager worker")?;
-        contains(&client.ok("clusterctl cluster inspect")?, &["strict"])?;
+        contains(
+            &client.ok("clusterctl cluster inspect")?,
+            &["strict", "on, through 4790/udp"],
+        )?;
         load_image(client, "flask-redis")?;
         load_image(client, "redis")?;
         write(client, "shop.yml", FLASK_REDIS)?;
@@ -33,6 +36,35 @@ fn flask_redis_counts_across_two_fresh_machines() {
             "{first:?} {second:?}"
         );
         wait_clean(&machines)
+    };
+    machines.passes(scenario());
+}
+
+#[test]
+fn a_closed_port_or_a_refusal_leaves_the_traffic_plain() {
+    let machines = Machines::up(2).expect("machines");
+    let scenario = || -> Result<()> {
+        let client = machines.client();
+        let is_encrypted = || {
+            client
+                .json("clusterctl cluster inspect --format json")
+                .map(|cluster| cluster["encrypted"] == true)
+        };
+        client.ok("clusterctl machine init --no-encrypt node1; clusterctl machine add node2")?;
+        ensure!(!is_encrypted()?);
+        for machine in machines.all() {
+            machine.ok("clusterctl leave --force")?;
+        }
+        let second = machines.machine(2);
+        second.ok("nft 'table ip wall { chain c { type filter hook input priority 0; udp dport 4790 drop; }; }'")?;
+        let cure = "clusterctl cluster update --encrypt=true";
+        let printed = client.ok("clusterctl machine init node1 node2 2>&1")?;
+        contains(&printed, &["still not encrypted", "open 4790/udp", cure])?;
+        ensure!(!is_encrypted()?);
+        second.ok("nft delete table ip wall")?;
+        client.ok(cure)?;
+        ensure!(is_encrypted()?);
+        Ok(())
     };
     machines.passes(scenario());
 }

@@ -1,6 +1,7 @@
 //! `clusterctl machine add`
 
 use super::address::AdvertiseArg;
+use super::encryption::{self, EncryptArg};
 use super::grow::{self, Growth};
 use super::logins::{self, SshArg};
 use super::payload::PackagesArg;
@@ -31,6 +32,8 @@ pub struct Args {
     role: Option<RoleArg>,
     #[command(flatten)]
     advertise: AdvertiseArg,
+    #[command(flatten)]
+    encrypt: EncryptArg,
     #[command(flatten)]
     packages: PackagesArg,
     #[command(flatten)]
@@ -71,10 +74,12 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
         },
     };
     let before = cluster::nodes(&manager).await?;
+    args.encrypt.before_join(&manager).await?;
     growth.install(&offer, Some(cluster), &before).await?;
     accounts::align(&manager, &args.ssh, &before, &machines).await?;
     logins::store_own(&manager).await?;
     let nodes = growth.join(&manager, cluster).await?;
+    encryption::after_join(&manager, machines.len()).await?;
     target.learn(&manager).await;
     drop(machines);
     let report = Report {

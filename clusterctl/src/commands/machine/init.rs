@@ -1,6 +1,7 @@
 //! `clusterctl machine init`
 
 use super::address::{self, AdvertiseArg};
+use super::encryption::{self, EncryptArg};
 use super::facts::{self, Daemon, Machine};
 use super::grow::{self, Growth};
 use super::payload::PackagesArg;
@@ -46,6 +47,8 @@ pub struct Args {
     autolock: bool,
     #[command(flatten)]
     advertise: AdvertiseArg,
+    #[command(flatten)]
+    encrypt: EncryptArg,
     /// Address range for networks; must not overlap with other networks that your machines reach [default: 10.0.0.0/8]
     #[arg(long, value_name = "CIDR")]
     address_pool: Option<Ipv4Net>,
@@ -118,7 +121,9 @@ pub async fn run(args: Args) -> Result<u8> {
         board::print(unlock_key::advice(&reply.get_ref().key));
         report.unlock_key = Some(reply.into_inner().key);
     }
+    args.encrypt.before_join(&manager).await?;
     report.nodes = growth.join(&manager, cluster).await?;
+    encryption::after_join(&manager, machines.len()).await?;
     report.context = Some(context.clone());
     give_name(&manager, &context, args.name.is_some()).await;
     Contexts::load()?

@@ -11,6 +11,7 @@ mod checks;
 mod cluster;
 mod dns;
 mod elf;
+mod encryption;
 mod facts;
 mod fleet;
 mod grow;

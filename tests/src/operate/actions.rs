@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use api::model::aside_time;
 
 use super::{
-    checks::cures,
+    checks::{cures, encryption},
     clients::now_ms,
     cluster::{Cluster, Snapshot, clusterctl},
     edits, faults, machines,
@@ -129,6 +129,7 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             cluster.insist("stack rm shop")?;
             act(cluster, Action::Release(Release::Good), None)
         }
+        Action::SwitchEncryption => encryption::switch(cluster),
         Action::Undelete => {
             let home = cluster.node(Place::Home(Store::Db))?.name();
             cluster.insist("stack rm shop")?;

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     Lab, Node, Output,
+    capture::Capture,
     failovers::volume::{self, OnNode},
     git::Repository,
     s3::S3Server,
@@ -48,6 +49,8 @@ pub struct Cluster<'a> {
     pub repository_folder: PathBuf,
     pub source: Repository,
     pub clients: Clients,
+    /// Present while the cluster encrypts its traffic.
+    pub capture: Option<Capture>,
     /// Name of the node that takes no commands now.
     pub away: Option<&'a str>,
     /// Number of releases so far.
@@ -80,6 +83,7 @@ impl<'a> Cluster<'a> {
             repository_folder: storage.folder("shop"),
             source,
             clients: Clients::start(&addresses),
+            capture: None,
             away: None,
             releases: 0,
             stated_ms: BTreeMap::new(),

@@ -78,6 +78,7 @@ fn run_in_lab(
     let storage = S3Server::listen(lab.host_address()?, &[])?;
     let mut cluster = Cluster::new(&lab, &storage, Repository::start(&lab)?, print);
     let mut all = || {
+        checks::encryption::switch(&mut cluster)?;
         stack::set_up(&mut cluster)?;
         for step in steps {
             *begun += 1;
@@ -88,6 +89,9 @@ fn run_in_lab(
                 programs.link(tested, "clusterctl")?;
             }
             actions::apply(&mut cluster, *step)?;
+            if *step == Step::Act(Action::Upgrade) {
+                checks::encryption::switch(&mut cluster)?;
+            }
             checks::after_step(&mut cluster)?;
             checks::protection::check(&cluster)?;
             let counts = cluster.clients.take_counts();

@@ -52,6 +52,8 @@ pub enum Action {
     Redeploy,
     /// Removes the stack and a volume, brings the volume back from the bin, and deploys again.
     Undelete,
+    /// Turns the encryption between nodes off, or on again.
+    SwitchEncryption,
     FollowCures,
     /// Retires a node, and joins an empty machine in its place.
     Replace(Place),
@@ -128,6 +130,7 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::Promote],
         vec![Action::Prune, Action::Redeploy, Action::Undelete],
         vec![Action::FollowCures],
+        vec![Action::SwitchEncryption],
         PLACES.map(Action::Replace).into(),
         vec![Action::LoseCluster, Action::RebootAll],
         Store::ALL.map(Action::PutBack).into(),
@@ -222,6 +225,7 @@ impl fmt::Display for Action {
             Self::Promote => write!(f, "promote"),
             Self::Prune => write!(f, "prune"),
             Self::Undelete => write!(f, "undelete"),
+            Self::SwitchEncryption => write!(f, "switch-encryption"),
             Self::Redeploy => write!(f, "redeploy"),
             Self::FollowCures => write!(f, "follow-cures"),
             Self::Replace(place) => write!(f, "replace {place}"),

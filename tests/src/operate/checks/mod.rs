@@ -1,6 +1,7 @@
 //! The checks of a run, one file for each.
 
 pub mod cures;
+pub mod encryption;
 mod leftovers;
 pub mod protection;
 pub mod serving;
@@ -31,6 +32,8 @@ pub enum Check {
     Warnings,
     /// An edit has its effect, and its reversal brings back the earlier services and their data.
     Edits,
+    /// While the cluster encrypts, no packet between two nodes shows a request or a row.
+    Encryption,
     /// Nothing is left on a node after the removal of the stack and its volumes.
     Leftovers,
 }
@@ -68,6 +71,7 @@ pub(super) fn after_step(cluster: &mut Cluster<'_>) -> Result<()> {
         cures::check(cluster)?;
     }
     writes::check(cluster)?;
+    encryption::check(cluster)?;
     snapshots::check(cluster)
 }
 

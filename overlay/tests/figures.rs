@@ -125,27 +125,6 @@ fn throughput_compared_with_a_manual_vxlan() {
             task
         })
         .collect();
-    let measure = |server: &Ns, client: &Ns, addr: &str| {
-        let mut child = server
-            .run(|| {
-                Ok(std::process::Command::new("iperf3")
-                    .args(["-s", "-1"])
-                    .stdout(std::process::Stdio::null())
-                    .spawn()
-                    .unwrap())
-            })
-            .unwrap();
-        eventually("iperf3 listens", || {
-            let listening = run_in(server, "ss -ltnH sport = :5201");
-            (!listening.is_empty()).then_some(())
-        });
-        let text = run_in(
-            client,
-            &format!("iperf3 -J -t 4 -c {addr} | grep bits_per_second | tail -1"),
-        );
-        child.wait().unwrap();
-        text.trim().to_owned()
-    };
     for _ in 0..3 {
         println!("by hand: {}", measure(&by_hand[1], &by_hand[0], "10.7.0.2"));
         println!("overlay: {}", measure(&ours[1].ns, &ours[0].ns, "10.0.9.3"));
@@ -153,5 +132,44 @@ fn throughput_compared_with_a_manual_vxlan() {
             "by vip:  {}",
             measure(&ours[1].ns, &ours[0].ns, "10.0.9.100")
         );
+    }
+}
+
+/// Returns the throughput of one TCP stream in Mbit/s.
+fn measure(server: &Ns, client: &Ns, addr: &str) -> f64 {
+    let mut command = std::process::Command::new("iperf3");
+    command
+        .args(["-s", "-1"])
+        .stdout(std::process::Stdio::null());
+    let mut child = server.run(|| Ok(command.spawn())).unwrap().unwrap();
+    eventually("iperf3 listens", || {
+        let listening = run_in(server, "ss -ltnH sport = :5201");
+        (!listening.is_empty()).then_some(())
+    });
+    let text = run_in(
+        client,
+        &format!("iperf3 -J -t 4 -c {addr} | jq .end.sum_received.bits_per_second"),
+    );
+    child.wait().unwrap();
+    text.trim().parse::<f64>().unwrap() / 1e6
+}
+
+mod vm {
+    use super::*;
+
+    #[test]
+    #[ignore = "a measurement with the kernel's WireGuard: make test-vm FILTER=figures"]
+    fn throughput_compared_with_plain_wireguard() {
+        let mut pair = crate::encryption::Pair::new();
+        pair.encrypt(true);
+        let ends = [0, 1].map(|n| Ns::open(&pair.lab.nodes[n].config().tunnel_path()).unwrap());
+        for _ in 0..5 {
+            let plain = measure(&ends[0], &ends[1], &node_addr(0).to_string());
+            let ours = measure(&pair.tasks[0].ns, &pair.tasks[1].ns, "10.0.9.2");
+            println!(
+                "figure: {ours:.0} Mbit/s between tasks, {:.0} % of plain WireGuard",
+                ours / plain * 100.0
+            );
+        }
     }
 }

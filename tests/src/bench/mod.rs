@@ -9,6 +9,7 @@ pub mod changes;
 pub mod dashboard;
 pub mod databases;
 pub mod docker;
+pub mod encryption;
 pub mod failover;
 pub mod fifty;
 pub mod figure;

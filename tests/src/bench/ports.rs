@@ -1,4 +1,4 @@
-//! Measures published ports and encrypted networks, beside paths made by hand between the same nodes.
+//! Measures published ports, beside paths made by hand between the same nodes.
 
 use std::{
     fs,
@@ -24,7 +24,6 @@ use super::{
     figure::Figure,
     net::{self, ManualVxlan},
     ours::Ours,
-    tunnel::ManualTunnel,
 };
 use crate::{Lab, run};
 
@@ -216,55 +215,4 @@ fn connections(client: i32, server: i32, to: Ipv4Addr, port: u16) -> Result<f64>
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
     let count = count.load(Ordering::Relaxed) as f64;
     Ok(count / seconds)
-}
-
-/// Measures one stream between two tasks on an encrypted network, and through a tunnel made by hand.
-///
-/// # Errors
-/// If the cluster doesn't start or a connection fails.
-pub fn encrypted(bin_dir: &Path) -> Result<Vec<Figure>> {
-    let system = Ours::up(bin_dir.to_owned())?;
-    let lab = system.lab();
-    let service = |node: usize| {
-        format!(
-            "t{node}: {{image: '{IMAGE}', command: sleep 1000000, \
-             deploy: {{placement: {{constraints: [node.hostname==node{node}]}}}}}}"
-        )
-    };
-    let file = format!(
-        "services: {{{}, {}}}\nnetworks: {{default: {{driver_opts: {{encrypted: ''}}}}}}",
-        service(1),
-        service(2)
-    );
-    deploy(lab, "enc", &file)?;
-    let task = |node: usize| -> Result<super::Task> {
-        let all = system.tasks_of(&format!("enc_t{node}"))?;
-        all.into_iter()
-            .next()
-            .with_context(|| format!("no task runs on node{node}"))
-    };
-    let (client, server) = (task(1)?, task(2)?);
-    let manual = ManualTunnel::create(lab)?;
-    let (mut network, mut tunnel) = (Vec::new(), Vec::new());
-    for _ in 0..REPEATS {
-        let address = server.address.to_string();
-        network.push(net::throughput_gbit(client.pid, server.pid, &address)?);
-        tunnel.push(manual.throughput_gbit()?);
-    }
-    drop(manual);
-    let percent: Vec<f64> = network
-        .iter()
-        .zip(&tunnel)
-        .map(|(n, t)| n / t * 100.0)
-        .collect();
-    let figures = [
-        ("encrypted-network", "Gbit/s", network),
-        ("encrypted-tunnel-by-hand", "Gbit/s", tunnel),
-        ("encrypted-network-of-tunnel", "%", percent),
-    ];
-    let figures = figures.map(|(row, unit, runs)| Figure::of(row, "ours", unit, &runs));
-    figures
-        .into_iter()
-        .collect::<Option<_>>()
-        .context("no figure")
 }

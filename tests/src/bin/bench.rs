@@ -177,7 +177,7 @@ fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
         "plan-100" => services::plan(bin_dir),
         "health-100" => services::health(bin_dir),
         "published" => ports::published(bin_dir),
-        "encrypted" => ports::encrypted(bin_dir),
+        "encrypted" => cluster_tests::bench::encryption::measure(bin_dir),
         "port-change" => changes::measure(bin_dir),
         "routes" => routes::measure(bin_dir),
         "route-requests" => routes::failed_requests(bin_dir),

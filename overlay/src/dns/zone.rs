@@ -1,7 +1,7 @@
 //! Names on the overlay networks and their addresses. Pure.
 //!
-//! A task's own names come first, then its networks in order: the first network that has the name answers. If several
-//! services share a name, those of the client's own stack answer. `name.network` asks only that network. Case doesn't
+//! A task's own names come first, then those of its stack on any of its networks, then all others. Among equals, the first
+//! network that has the name answers. `name.network` asks only that network. Case doesn't
 //! matter. The names of a service lead to its ready tasks, or else to its starting ones, and a task is among the addresses of
 //! its own service. The names of a task don't wait for readiness, because the members of a database need each other to become
 //! ready. Of several tasks with one name, those of the highest [`Rank`] answer.
@@ -188,15 +188,17 @@ impl NetZone {
         })
     }
 
-    /// Returns the addresses of a name for the task with the address `client`.
+    /// Returns the addresses of a name for the task with the address `client`. With a `stack`, only its names count.
     fn lookup(&self, name: &str, stack: Option<&str>, client: Ipv4Addr) -> Option<Vec<Ipv4Addr>> {
         let owners = self.names.get(name)?;
-        let own = |owner: &&NameOwner| stack.is_some() && owner.stack.as_deref() == stack;
-        let any_own = owners.iter().any(|owner| own(&owner));
-        let owners = || owners.iter().filter(|owner| !any_own || own(owner));
-        let highest = owners().map(|owner| owner.rank).max();
+        let owners = || {
+            owners
+                .iter()
+                .filter(|owner| stack.is_none() || owner.stack.as_deref() == stack)
+        };
+        let highest = owners().map(|owner| owner.rank).max()?;
         let mut addrs: Vec<_> = owners()
-            .filter(|owner| Some(owner.rank) == highest)
+            .filter(|owner| owner.rank == highest)
             .flat_map(|owner| owner.addrs.iter().copied())
             .collect();
         addrs.extend(self.lists_own_tasks(name, client).then_some(client));
@@ -326,24 +328,19 @@ impl Client {
         if !linked.is_empty() {
             return Lookup::Addresses(linked.into_iter().collect());
         }
-        for (zone, addr) in networks() {
-            if let Some(addrs) = zone.lookup(&name, self.stack.as_deref(), addr) {
-                return Lookup::Addresses(addrs);
-            }
-        }
-        for (zone, addr) in networks() {
-            let short = name
-                .strip_suffix(zone.domain.as_str())
-                .and_then(|rest| rest.strip_suffix('.'));
-            let Some(short) = short.filter(|_| !zone.domain.is_empty()) else {
-                continue;
-            };
-            let found = self
-                .own_addrs(short, Some(addr))
-                .or_else(|| zone.lookup(short, self.stack.as_deref(), addr));
-            if let Some(addrs) = found {
-                return Lookup::Addresses(addrs);
-            }
+        let find = |stack| {
+            let plain = networks().find_map(|(zone, addr)| zone.lookup(&name, stack, addr));
+            plain.or_else(|| {
+                let mut named = networks().filter(|(zone, _)| !zone.domain.is_empty());
+                named.find_map(|(zone, addr)| {
+                    let short = name.strip_suffix(zone.domain.as_str())?.strip_suffix('.')?;
+                    self.own_addrs(short, Some(addr))
+                        .or_else(|| zone.lookup(short, stack, addr))
+                })
+            })
+        };
+        if let Some(addrs) = find(self.stack.as_deref()).or_else(|| find(None)) {
+            return Lookup::Addresses(addrs);
         }
         // Other tasks with the same alias are preferred. Without any, the alias resolves to this task itself.
         let alias = self.aliases.iter().find(|(alias, _)| *alias == name);

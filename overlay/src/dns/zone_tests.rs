@@ -96,6 +96,40 @@ fn ask(last: u8, name: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
+fn the_own_stack_wins_on_any_network() {
+    let (mut view, mut client) = (view(), client(3));
+    let other = service(
+        &["wiki_redis", "redis", "redis.demo", "shop_idle"],
+        "wiki",
+        Some(200),
+    );
+    let edge = Network {
+        name: "edge".into(),
+        endpoints: [endpoint(20, "wiki_redis", true)].into(),
+        services: [(ServiceId::new("wiki_redis").unwrap(), other)].into(),
+        ..Network::clone(view.networks.values().next().unwrap())
+    };
+    let id = NetworkId::new("n0").unwrap();
+    view.networks.insert(id.clone(), edge.into());
+    client.networks.insert(0, (id, ip(30)));
+    for (name, last) in [
+        ("redis", Some(101)),
+        ("tasks.redis", Some(1)),
+        ("redis.demo", Some(101)),
+        ("shop_idle", None),
+        ("redis.edge", Some(200)),
+        ("wiki_redis", Some(200)),
+    ] {
+        let expected = Lookup::Addresses(Vec::from_iter(last.map(ip)));
+        assert_eq!(
+            client.forward(&zones(&view, None), name),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn names_resolve_as_in_swarm() {
     let table: &[(u8, &str, Option<&[u8]>)] = &[
         (3, "shop_redis", Some(&[101])),

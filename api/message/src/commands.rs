@@ -175,6 +175,7 @@ commands! {
         unlock_key(): None = "clusterctl unlock-key";
         user_add_admin(): None = "clusterctl user add NAME --role admin";
         user_ls(): None = "clusterctl user ls";
+        user_password(user): None = "clusterctl user update {} --password";
         user_update(user): None = "clusterctl user update {}";
         volume_acknowledge(volume): None = "clusterctl volume acknowledge {}";
         volume_backup(volume): None = "clusterctl volume backup {}";

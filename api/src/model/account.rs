@@ -21,6 +21,22 @@ pub struct Account {
     pub totp_key: Option<Confidential>,
     /// Time step of the last code that was accepted.
     pub totp_step: u64,
+    /// Number of the logins with the right password and a wrong code. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    pub wrong_codes: u32,
+    /// Time of the last such login.
+    pub wrong_code_at: Timestamp,
+}
+
+impl Account {
+    /// Number of wrong codes from which they are reported.
+    pub const WRONG_CODES_REPORTED: u32 = 3;
+
+    /// Returns the number of wrong codes. They expire a day after the last one.
+    #[must_use]
+    pub fn recent_wrong_codes(&self, now: Timestamp) -> u32 {
+        let is_recent = now.since_ms(self.wrong_code_at.or_long_ago(now)) < 86_400_000;
+        if is_recent { self.wrong_codes } else { 0 }
+    }
 }
 
 /// Argon2id hash of a password, with its parameters.

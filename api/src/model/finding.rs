@@ -336,6 +336,7 @@ pub enum SubjectKind {
     /// A zone of DNS.
     Zone,
     Stack,
+    User,
     /// A type of a later release.
     #[default]
     #[serde(other)]
@@ -357,6 +358,7 @@ impl SubjectKind {
             Self::Repository => "repository",
             Self::Zone => "zone",
             Self::Stack => "stack",
+            Self::User => "user",
             Self::Other => "other",
         }
     }
@@ -453,6 +455,8 @@ pub enum FindingKind {
     Dns,
     /// A stack's repository can't be read, or its newest commit has failed.
     Source,
+    /// Logins with a user's password keep failing at the second factor.
+    WrongCodes,
     /// A machine has updates that need a reboot.
     Reboot,
     MixedVersions,
@@ -517,6 +521,7 @@ impl FindingKind {
             Self::Restore => "restore",
             Self::Dns => "dns",
             Self::Source => "source",
+            Self::WrongCodes => "wrong_codes",
             Self::Reboot => "reboot",
             Self::MixedVersions => "mixed_versions",
             Self::Omitted => "omitted",

@@ -10,7 +10,7 @@ pub(crate) use throttle::Throttle;
 
 use super::{Change, Control, users};
 use crate::refusal::Refusal;
-use api::model::{Account, Timestamp};
+use api::model::{Account, LEVEL_0_5, PasswordHash, Timestamp};
 use api::proto::{Confidential, Done, LogInRequest, LoginSession};
 use api::state::State;
 use attempts::Attempt;
@@ -55,17 +55,20 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
             .is_some_and(|(known, client)| known.contains(client)),
     };
     let (code, asked_at) = (request.code.unwrap_or_default().text, now());
-    // Without its code, an account counts as unknown: the attempt fails after the same work.
-    let account = account.filter(|it| totp::accept(it, &code, asked_at).is_some());
+    let has_code = (account.as_ref()).is_some_and(|it| totp::accept(it, &code, asked_at).is_some());
     let hash = account.map(|account| account.password);
-    if !control
+    let has_password = control
         .logins
         .verify(&attempt, password, hash.clone())
-        .await?
-    {
+        .await?;
+    if !(has_password && has_code) {
+        if has_password && !code.is_empty() {
+            count_wrong_code(control, name.clone(), hash);
+        }
         tracing::info!(client = attempt.client, "a login to the dashboard failed");
         return Err(unauthenticated(WRONG).into());
     }
+    control.logins.succeed(&attempt);
     let token = Token::random(&name);
     unnamed(control)
         .change(|state, at| {
@@ -76,6 +79,10 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
             let mut account = stored.content.clone();
             account.totp_step =
                 totp::accept(&account, &code, asked_at).ok_or_else(|| unauthenticated(WRONG))?;
+            // A login ends no warning, because it may be the guess that has worked.
+            if account.wrong_codes < Account::WRONG_CODES_REPORTED {
+                account.wrong_codes = 0;
+            }
             let expires_at = sessions::open(&mut account, &token, client.as_deref(), at);
             let answer = LoginSession {
                 token: Some(Confidential {
@@ -88,6 +95,22 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
             Ok(Change { ops, answer })
         })
         .await
+}
+
+/// Counts in the background, so that the duration of the refusal doesn't reveal that the password was right.
+fn count_wrong_code(control: &Control, name: String, password: Option<PasswordHash>) {
+    let leader = control.leader.clone();
+    control.tasks.spawn(async move {
+        let count = |state: &State, account: &mut Account, now| {
+            if state.level() >= LEVEL_0_5 && password.as_ref() == Some(&account.password) {
+                account.wrong_codes = account.recent_wrong_codes(now).saturating_add(1);
+                account.wrong_code_at = now;
+            }
+        };
+        if let Err(error) = leader.update_record(&name, count).await {
+            tracing::warn!(user = name, %error, "a wrong second factor was not recorded");
+        }
+    });
 }
 
 pub async fn check(control: &Control, session: LoginSession) -> Result<LoginSession, Status> {

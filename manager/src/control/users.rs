@@ -146,6 +146,7 @@ fn updated(
         // Whoever knew the old password may be among them.
         new.logins.clear();
         new.known_clients.clear();
+        new.wrong_codes = 0;
     }
     Ok(new)
 }

@@ -1,4 +1,4 @@
-//! Events of records. Logins, deliveries of alerts and the steps of an order have none. Pure.
+//! Events of records. Single logins, deliveries of alerts and the steps of an order have none. Pure.
 
 use super::describe::existence;
 use super::settings;
@@ -123,6 +123,18 @@ fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
         }
         Some(old) if (old.role, &old.stacks) != (new.role, &new.stacks) => {
             Some(("updated", message))
+        }
+        Some(old)
+            if old.wrong_codes < new.wrong_codes
+                && new.wrong_codes == Account::WRONG_CODES_REPORTED =>
+        {
+            Some((
+                "failed",
+                format!(
+                    "{} logins with the right password and a wrong second factor",
+                    new.wrong_codes
+                ),
+            ))
         }
         Some(_) => None,
     }

@@ -1,7 +1,7 @@
 //! Turns facts about the cluster and its machines into findings. Pure.
 //!
 //! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path`, `troubles`, `volumes`,
-//!   `backups`, `standbys`, `data_changes`, `proxies`, `load`, `dns`, `releases` and `sources`. `leader::findings` calls them all.
+//!   `backups`, `standbys`, `data_changes`, `proxies`, `load`, `dns`, `releases`, `sources` and `users`. `leader::findings` calls them all.
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
 //! - `losses` says what a machine's loss would cost.
 //! - `causes` links the findings of either source.
@@ -36,6 +36,7 @@ pub(crate) mod standbys;
 #[cfg(test)]
 mod tests;
 pub(crate) mod troubles;
+pub(crate) mod users;
 pub(crate) mod volumes;
 
 pub use clocks::of_clock;

@@ -115,6 +115,7 @@ pub(crate) fn of_workloads(
     found.extend(load::findings(state));
     found.extend(dns::findings(state));
     found.extend(sources::findings(state));
+    found.extend(crate::findings::users::findings(state, now));
     found.extend(crate::findings::releases::findings(state, now));
     found.extend(crate::certificates::findings(state, now));
     found.extend(crate::alerts::findings(state, now));

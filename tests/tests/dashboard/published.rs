@@ -135,6 +135,15 @@ fn a_second_factor_takes_each_code_once_and_can_be_replaced() {
         }
         node.prints("c user ls --format json | jq -c '.[0].totp'", "true")?;
         node.prints(&log_in(PASSWORD, &new_code()?), "303")?;
+        for password in ["wrong", PASSWORD, PASSWORD, PASSWORD] {
+            node.prints(&log_in(password, "1234567"), "401")?;
+        }
+        node.prints_soon("c status 2>&1 || true", "3 logins of user ann")?;
+        node.prints_soon("c events", "wrong second factor")?;
+        node.ok(&format!(
+            "echo '{PASSWORD}' | c user update ann --password-stdin"
+        ))?;
+        node.ok("! c status 2>&1 | grep 'user ann'")?;
         node.ok("c user update ann --no-totp")?;
         node.prints(&log_in(PASSWORD, ""), "303")
     });

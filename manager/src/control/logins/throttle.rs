@@ -54,13 +54,13 @@ impl Throttle {
             let seconds = wait.as_secs() + 1;
             Status::resource_exhausted(format!("too many failed logins; try again in {seconds} s"))
         })?;
-        let is_right = self
-            .in_turn(move || password::verify(&password, hash))
-            .await?;
-        if is_right {
-            self.attempts().succeed(attempt);
-        }
-        Ok(is_right)
+        self.in_turn(move || password::verify(&password, hash))
+            .await
+    }
+
+    /// Takes back the failure that [`Self::verify`] has counted in advance.
+    pub(super) fn succeed(&self, attempt: &Attempt<'_>) {
+        self.attempts().succeed(attempt);
     }
 
     fn attempts(&self) -> MutexGuard<'_, Attempts> {

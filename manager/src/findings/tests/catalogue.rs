@@ -558,6 +558,25 @@ fn workloads() -> Scenes {
             }),
         ),
         (
+            "Someone guesses a second factor",
+            status(|it| {
+                for (name, wrong_codes, wrong_code_at) in [
+                    ("ann", 3, NOW),
+                    ("mistyped", 2, NOW),
+                    ("expired", 3, Timestamp(NOW.0 - 86_400_000)),
+                ] {
+                    it.record(
+                        name,
+                        api::model::Account {
+                            wrong_codes,
+                            wrong_code_at,
+                            ..api::model::Account::default()
+                        },
+                    );
+                }
+            }),
+        ),
+        (
             "A change has opened a route",
             status(|it| {
                 let state = cluster();

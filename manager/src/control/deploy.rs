@@ -47,6 +47,8 @@ struct Plan {
     at: Timestamp,
     ops: Vec<Op>,
     problems: Vec<Message>,
+    /// Settings of the file that existing objects don't take. A user gets a remark, and a commit fails.
+    skipped: Vec<Message>,
     reply: DeployStackReply,
     /// The stack doesn't exist yet.
     is_new: bool,
@@ -75,6 +77,9 @@ pub fn plan(
     mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
     let mut plan = build(state, spec, at, &mut new_id)?;
+    if !author.commit.is_empty() && !plan.skipped.is_empty() {
+        return Err(Refusal::first(Message::list(plan.skipped)));
+    }
     plan.record(state, &spec.name, author, Vec::new(), &mut new_id)?;
     // The tasks of a new service give their reasons themselves.
     plan.reply
@@ -241,6 +246,7 @@ impl Plan {
             at,
             ops: Vec::new(),
             problems: Vec::new(),
+            skipped: Vec::new(),
             reply: DeployStackReply::default(),
             is_new,
             released: BTreeSet::new(),
@@ -504,6 +510,10 @@ impl Plan {
         };
         let note = match spec.addresses.iter().any(is_other) {
             true => {
+                self.skipped.push(message!(
+                    "service {} can't get another ipv4_address after its creation", spec.name;
+                    "undo that change, or rename the service"
+                ));
                 " (keeps its address: another one applies once the stack is removed and deployed again)"
             }
             false => "",

@@ -65,11 +65,15 @@ impl Plan {
             ));
             return None;
         }
-        let later = match later_settings(&there.spec, wanted) {
-            true => {
+        let later = match later_setting(&there.spec, wanted) {
+            Some(setting) => {
+                self.skipped.push(message!(
+                    "network {name} can't be changed after its creation ({setting})";
+                    "undo that change, or give the network another name, such as `name: {name}2`"
+                ));
                 " (other ip_range, reserved addresses, mtu or IPv6: they apply once the stack is removed and deployed again)"
             }
-            false => "",
+            None => "",
         };
         self.reply.unchanged.push(format!("network {name}{later}"));
         Some(there.id)
@@ -92,14 +96,26 @@ impl Plan {
     }
 }
 
-/// Returns true if settings differ that an existing network keeps. Earlier releases accepted them without effect, so a
-/// difference is no error.
-fn later_settings(there: &NetworkSpec, wanted: &NetworkSpec) -> bool {
-    let settings = |spec: &NetworkSpec| {
-        let ipv6 = (spec.ipv6, spec.subnet6.filter(|_| spec.ipv6));
-        (spec.ip_range, spec.reserved.clone(), spec.mtu, ipv6)
-    };
-    settings(there) != settings(wanted)
+/// Returns the first setting that differs and that an existing network keeps. Earlier releases accepted these without effect,
+/// so a deploy by hand goes on.
+fn later_setting(there: &NetworkSpec, wanted: &NetworkSpec) -> Option<&'static str> {
+    // All fields are named, so that no new one is skipped. `difference` compares the other settings of a file.
+    #[rustfmt::skip]
+    let NetworkSpec {
+        ip_range, reserved, mtu, ipv6, subnet6,
+        name: _, stack: _, labels: _, subnet: _, internal: _, attachable: _, encrypted: _, docker_form: _,
+    } = wanted;
+    [
+        (there.ip_range != *ip_range, "ip_range"),
+        (there.reserved != *reserved, "reserved addresses"),
+        (there.mtu != *mtu, "mtu"),
+        (
+            there.ipv6 != *ipv6 || (*ipv6 && there.subnet6 != *subnet6),
+            "IPv6",
+        ),
+    ]
+    .into_iter()
+    .find_map(|(differs, setting)| differs.then_some(setting))
 }
 
 /// Returns the settings that differ and can't be changed, or `None` if there are none.

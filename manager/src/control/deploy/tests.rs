@@ -462,3 +462,33 @@ fn a_dry_run_shows_versions_of_secrets_but_no_content() {
         "{text}"
     );
 }
+
+#[test]
+fn a_commit_fails_where_a_deploy_keeps_a_setting() {
+    let mut state = with_demo();
+    deploy(&mut state, &file(), ids());
+    let (mut mtu, mut address) = (file(), file());
+    mtu.networks.get_mut("shop_back").unwrap().mtu = Some(1_300);
+    let free = state
+        .network_by_name("demo")
+        .unwrap()
+        .subnet
+        .hosts()
+        .nth(99)
+        .unwrap();
+    address
+        .services
+        .get_mut("shop_web")
+        .unwrap()
+        .addresses
+        .insert("demo".into(), free);
+    let commit = Author {
+        commit: "abc".into(),
+        ..Author::default()
+    };
+    for (changed, key) in [(mtu, "mtu"), (address, "ipv4_address")] {
+        plan(&state, &changed, &Author::default(), Timestamp(6), ids()).unwrap();
+        let refusal = plan(&state, &changed, &commit, Timestamp(6), ids()).unwrap_err();
+        assert!(refusal.to_string().contains(key), "{refusal}");
+    }
+}

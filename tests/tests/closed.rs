@@ -85,19 +85,19 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
         two.0.start()?;
         is_limited()?;
         // The port of another service's task is its own, and a task that stops keeps its limit.
-        let single = |name: &str, replicas: u32, allow: &str| {
+        let single = |name: &str, replicas: u32, node: &str, allow: &str| {
             format!(
                 "printf %s 'services: {{web: {{image: \"busybox:1\", command: httpd -f -p 80, stop_grace_period: 60s,
                 ports: [{{target: 80, published: 7003, mode: host, {allow}}}],
-                deploy: {{replicas: {replicas}, placement: {{constraints: [node.hostname==node2]}}}}}}}}' | c deploy -c - {name}"
+                deploy: {{replicas: {replicas}, placement: {{constraints: [node.hostname=={node}]}}}}}}}}' | c deploy -c - {name}"
             )
         };
         let (limit, url) = (
             format!("x-allow: [{}]", friend.0.address()),
             format!("{second}:7003"),
         );
-        one.ok(&single("idle", 0, "x-allow: [192.0.2.1]"))?;
-        one.ok(&single("busy", 1, &limit))?;
+        one.ok(&single("idle", 0, "node1", "x-allow: [192.0.2.1]"))?;
+        one.ok(&single("busy", 1, "node2", &limit))?;
         friend.prints_soon(&probe(&url), "open")?;
         one.ok("docker service rm busy_web")?;
         one.prints(&probe(&url), "closed")?;

@@ -155,13 +155,20 @@ fn a_task_that_cant_run_shows_the_reason_and_leaves_nothing() {
     )
     .checked()
     .expect("it runs now");
+    // A deploy is refused while both stacks suit one node, so the label comes later.
     start(
         "two",
         &sleeper(
             "a",
-            &here("    ports: [{target: 80, published: 5000, mode: host}]\n"),
+            "    ports: [{target: 80, published: 5000, mode: host}]\n    deploy: {placement: {constraints: [node.labels.two==yes]}}\n",
         ),
     );
+    ctl(
+        &node,
+        &["node", "update", "--label-add", "two=yes", "node1"],
+    )
+    .checked()
+    .expect("labelled");
     wait_for_error(
         &node,
         "two_a",

@@ -44,6 +44,7 @@ pub mod recovery;
 mod refusal;
 mod role_reconciler;
 mod scheduling_loop;
+mod shared_names;
 mod sources;
 #[cfg(test)]
 mod testing;

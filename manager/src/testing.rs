@@ -159,6 +159,59 @@ pub fn cluster_state() -> State {
     state
 }
 
+/// Reads a Compose file.
+pub fn stack(name: &str, text: &str) -> api::model::StackSpec {
+    let input = compose::Input {
+        stack: name,
+        files: vec![("compose.yml".into(), text.into())],
+        env_files: Vec::new(),
+        profiles: Vec::new(),
+        env: &|_| None,
+        read_file: &|_, _| Err(std::io::ErrorKind::NotFound.into()),
+        base_dir: std::path::Path::new("/"),
+    };
+    compose::read(input).unwrap().0
+}
+
+/// Returns a stack whose only service `web` has these keys. `rest` has the file's other sections.
+pub fn web_stack(name: &str, keys: &str, rest: &str) -> api::model::StackSpec {
+    stack(
+        name,
+        &format!("services: {{web: {{image: app, {keys}}}}}\n{rest}"),
+    )
+}
+
+/// Deploys a stack without any guard, as a commit unless `commit` is empty.
+pub fn deploy(state: &mut State, stack: &api::model::StackSpec, commit: &str) {
+    let author = crate::control::Author {
+        user: "ann".into(),
+        commit: commit.into(),
+        ..crate::control::Author::default()
+    };
+    let (ops, _) = crate::control::plan(state, stack, &author, Timestamp(5), rand::random).unwrap();
+    apply(state, ops);
+}
+
+/// Gives a stack a source with these permissions.
+pub fn link(state: &mut State, stack: &str, allowed: &[&str]) -> api::model::StackSource {
+    let mut source = api::model::StackSource::default();
+    source.settings.allowed = allowed.iter().map(ToString::to_string).collect();
+    let op = state.put_record(stack, source.clone());
+    apply(state, vec![op]);
+    source
+}
+
+/// Returns a cluster of this version with the nodes `node1` and `node2`.
+pub fn two_nodes() -> State {
+    let nodes = [1, 2].map(|id| Op::CreateNode(Box::new(node(id, &format!("node{id}")))));
+    state_of(
+        nodes
+            .into_iter()
+            .chain([Op::RaiseLevel(api::model::LEVEL)])
+            .collect(),
+    )
+}
+
 pub fn state_of(ops: Vec<Op>) -> State {
     let mut state = cluster_state();
     apply(&mut state, ops);

@@ -181,6 +181,17 @@ impl Control {
             self.judge(&prepared, &mut switch, at)?;
             one_off::check_exclusive(&prepared, &switch)?;
         }
+        // These texts name the services of other stacks.
+        match crate::shared_names::judge(state, ops, at) {
+            judged if !self.is_limited() => self.remarks().extend(judged?),
+            Ok(_) => {}
+            Err(_) => {
+                return Err(Refusal::first(message!(
+                    "this change needs a port or a volume that is in use now";
+                    "ask an administrator of the cluster"
+                )));
+            }
+        }
         let overtaken = deploy::overtaken(state, ops);
         ops.splice(..0, overtaken);
         let verdict = guard::judge(state, ops, at)?;

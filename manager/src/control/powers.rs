@@ -1,6 +1,7 @@
 //! Power of tasks over their nodes, also through other services. A worker may neither enter such a task elsewhere nor choose its image.
 
 use super::Control;
+use crate::shared_names::volumes::may_be_same;
 use api::model::{MountSource, NetworkMode, Node, NodeState, TaskTemplate};
 use api::proto::AgentVolumesRequest;
 use api::proto::agent_client::AgentClient;
@@ -18,16 +19,6 @@ pub fn volumes(template: &TaskTemplate) -> impl Iterator<Item = &str> {
         MountSource::Volume(name) => Some(name.as_str()),
         _ => None,
     })
-}
-
-/// Returns whether two names may mean the same volume. A template may become any text.
-fn may_be_same(a: &str, b: &str) -> bool {
-    match (a.split_once("{{"), b.split_once("{{")) {
-        (None, None) => a == b,
-        (Some((a, _)), None) => b.starts_with(a),
-        (None, Some((b, _))) => a.starts_with(b),
-        (Some((a, _)), Some((b, _))) => a.starts_with(b) || b.starts_with(a),
-    }
 }
 
 /// Named volumes and network namespaces that pass power on to each task that uses them.

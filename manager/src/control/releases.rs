@@ -38,6 +38,7 @@ impl Switch {
             return Vec::new();
         };
         let planned = deploy::switch(state, release, now, ids).and_then(|mut ops| {
+            crate::shared_names::judge(state, &ops, now)?;
             guard::judge(state, &mut ops, now)?;
             one_off::check_exclusive(state, &ops).map(|()| ops)
         });

@@ -167,9 +167,11 @@ fn chooses(op: &Op) -> bool {
     match op {
         Op::CreateNetwork(_) | Op::SetContainers { .. } => true,
         Op::CreateService(service) => {
-            !service.vips.is_empty() || !service.spec.ingress_ports.is_empty()
+            !service.vips.is_empty() || service.spec.published().next().is_some()
         }
-        Op::UpdateService { spec, vips, .. } => !vips.is_empty() || !spec.ingress_ports.is_empty(),
+        Op::UpdateService { spec, vips, .. } => {
+            !vips.is_empty() || spec.published().next().is_some()
+        }
         _ => false,
     }
 }

@@ -1,24 +1,19 @@
-//! Published ports of a deployed service: chooses those that the file leaves open, and finds conflicts.
+//! Published ports of a deployed service: chooses those that the file leaves open.
 
+use crate::shared_names::ports::{purpose, taken};
 use api::model::{CHOSEN_PORTS, IngressPort, Protocol, ServiceSpec};
 use api::state::State;
 
 /// Chooses the ports that `spec` leaves open. A service that is updated keeps its earlier ones, from `old`.
 ///
 /// # Errors
-/// If another service publishes one of the ports, or none is free.
+/// If another service publishes one of the ports on all nodes, or none is free.
 pub fn choose(
     state: &State,
     spec: &mut ServiceSpec,
     old: Option<&ServiceSpec>,
 ) -> Result<(), String> {
     let name = spec.name.clone();
-    let holder = |protocol, published| holder(state, &name, protocol, published);
-    for port in &spec.ports {
-        if let Some(other) = ingress_holder(state, &name, port.protocol, port.published) {
-            return Err(taken(&name, port.protocol, port.published, &other));
-        }
-    }
     let mut taken_here: Vec<(Protocol, u16)> = spec
         .ingress_ports
         .iter()
@@ -27,13 +22,15 @@ pub fn choose(
     for port in &mut spec.ingress_ports {
         let protocol = port.protocol;
         if port.published != 0 {
-            if let Some(other) = holder(protocol, port.published) {
-                return Err(taken(&name, protocol, port.published, &other));
+            if let Some(other) = ingress_holder(state, &name, protocol, port.published) {
+                return Err(taken(&name, (protocol, port.published), &other).to_string());
             }
             continue;
         }
         let is_free = |published: &u16| {
-            !taken_here.contains(&(protocol, *published)) && holder(protocol, *published).is_none()
+            !taken_here.contains(&(protocol, *published))
+                && holder(state, &name, protocol, *published).is_none()
+                && purpose(state, (protocol, *published)).is_none()
         };
         let earlier = old.into_iter().flat_map(|old| &old.ingress_ports);
         let earlier = earlier.filter(|old| is_same_but_published(old, port));
@@ -50,13 +47,6 @@ pub fn choose(
 
 fn is_same_but_published(a: &IngressPort, b: &IngressPort) -> bool {
     (a.protocol, a.target, a.addr) == (b.protocol, b.target, b.addr)
-}
-
-fn taken(name: &str, protocol: Protocol, published: u16, other: &str) -> String {
-    format!(
-        "service {name}: port {published}/{} is published by service {other}; publish another port, use mode: host for both, or remove that service",
-        protocol.as_str()
-    )
 }
 
 /// Returns the other service that publishes a port, on every node or on those that run its tasks.

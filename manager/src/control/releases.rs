@@ -1,7 +1,7 @@
 //! Releases of stacks: list, compare, roll back, and the switch of one that has prepared.
 
 use super::deploy::{self, Author, Rollback};
-use super::{Change, Control, actor, guard, images, lookup, one_off};
+use super::{Change, Control, actor, guard, images, lookup, one_off, sources};
 use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::refusal::Refusal;
@@ -18,6 +18,7 @@ use api::{message, warning};
 use rpc::messages::refusal;
 use scheduler::releases::is_retried;
 use scheduler::releases::steps::{self, Setback, Step};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::{Code, Status};
 
@@ -39,6 +40,13 @@ impl Switch {
         };
         let planned = deploy::switch(state, release, now, ids).and_then(|mut ops| {
             crate::shared_names::judge(state, &ops, now)?;
+            sources::admit_release(
+                state,
+                &release.stack,
+                release.number,
+                &release.services,
+                &BTreeSet::new(),
+            )?;
             guard::judge(state, &mut ops, now)?;
             one_off::check_exclusive(state, &ops).map(|()| ops)
         });
@@ -268,7 +276,17 @@ pub async fn rollback(
     unpinned.retain(|spec| spec.template.container.pinned_image.is_none());
     let reviewed = images::review::review(control, &unpinned).await;
     reviewed.map_err(masked)?;
+    let with_options = sources::volumes_with_options(control, &specs).await;
     let changed = control.change_stack(&request.stack, |state, at| {
+        let target = lookup::rollback_target(state, rollback.stack, rollback.to)?;
+        sources::admit_release(
+            state,
+            rollback.stack,
+            target.number,
+            &target.services,
+            &with_options,
+        )
+        .map_err(masked)?;
         let author = Author {
             user: actor::text(state, &control.principal).unwrap_or_default(),
             message: request.message.clone(),

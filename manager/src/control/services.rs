@@ -1,6 +1,6 @@
 //! Services: list, create, update, scale, roll back, remove.
 
-use super::{Change, Control, deploy, images, lookup, shortage, validate};
+use super::{Change, Control, deploy, images, lookup, shortage, sources, validate};
 use crate::findings::health::Severities;
 use crate::refusal::Refusal;
 use api::convert;
@@ -186,6 +186,13 @@ pub async fn rollback(
     control: &Control,
     request: RollbackServiceRequest,
 ) -> Result<proto::Service, Status> {
+    let previous = control.read_own(|state| {
+        lookup::service(state, &request.service)
+            .ok()?
+            .previous
+            .clone()
+    });
+    let with_options = sources::volumes_with_options(control, previous.as_deref().as_slice()).await;
     let id = control
         .change(|state, at| {
             let service = lookup::service(&control.visible(state), &request.service)?;
@@ -195,7 +202,9 @@ pub async fn rollback(
                 message: Reason::RollbackRequested.into(),
                 ..UpdateStatus::default()
             };
-            let op = scheduler::rollback(state, &service, update).map_err(Refusal::first);
+            let op = admit_previous(state, &service, &with_options).and_then(|()| {
+                scheduler::rollback(state, &service, update).map_err(Refusal::first)
+            });
             let op = match control.is_limited() && service.previous.is_some() {
                 true => without_cause(state, at, &service, op)?,
                 false => op?,
@@ -207,6 +216,26 @@ pub async fn rollback(
         })
         .await?;
     get(control, |state| state.services().get(&id).cloned())
+}
+
+/// Applies the limits of a source to the previous configuration of a service, if a release had it.
+fn admit_previous(
+    state: &State,
+    service: &Service,
+    with_options: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    if let (Some(stack), Some(spec)) = (&service.spec.stack, service.previous.as_deref())
+        && let Some(number) = state.release_of(service, &spec.template)
+    {
+        sources::admit_release(
+            state,
+            stack,
+            number,
+            std::slice::from_ref(spec),
+            with_options,
+        )?;
+    }
+    Ok(())
 }
 
 /// Tries a rollback, and replaces the cause of a refusal: it may name a service of another stack.

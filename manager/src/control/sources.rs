@@ -1,14 +1,14 @@
 //! Links stacks to Git repositories, and shows their runs. Of a source's secrets, replies contain only that of its webhook.
 
-use super::{Change, Control, validate};
+use super::{Change, Control, powers, validate};
 use crate::leader::address;
 use crate::refusal::{OLD_MANAGER, Refusal, reason};
 use crate::sources::settings::{self, Remote};
 use crate::sources::{git, limits, output, plan, results};
 use api::message;
 use api::model::{
-    Command, Confidential, LEVEL_0_3, LEVEL_0_4, SourceRun, SourceSecrets, SourceSettings,
-    StackSource, StackSpec,
+    Command, Confidential, LEVEL_0_3, LEVEL_0_4, ServiceSpec, SourceRun, SourceSecrets,
+    SourceSettings, StackSource, StackSpec,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{
@@ -18,6 +18,7 @@ use api::proto::{
 use api::state::{Op, State};
 use ring::hmac;
 use rpc::proxy::STALE_HEADER;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::{Request, Status};
 
@@ -40,13 +41,56 @@ pub(super) fn admit<'a>(
     state: &'a State,
     stack: &StackSpec,
     number: u64,
+    with_options: &BTreeSet<String>,
 ) -> Result<&'a SourceRun, Refusal> {
     let source = find(state, &stack.name)?;
     let run = source.running().filter(|run| run.number == number);
     let run = run
         .ok_or_else(|| Refusal::first(format!("run {number} of stack {} has ended", stack.name)))?;
-    limits::problems(state, stack, source)
+    limits::problems(state, stack, source, with_options)
         .map_or(Ok(run), |text| Err(super::permission::denied(text)))
+}
+
+/// Returns the volumes that have driver options on a node, if the limits of a source depend on them for these services.
+pub(super) async fn volumes_with_options(
+    control: &Control,
+    specs: &[&ServiceSpec],
+) -> BTreeSet<String> {
+    let state = control.local.handle.read(State::clone);
+    let stack = specs
+        .iter()
+        .find(|spec| powers::volumes(&spec.template).next().is_some())
+        .and_then(|spec| spec.stack.as_deref());
+    let is_limited =
+        |stack: &&str| find(&state, stack).is_ok_and(|source| !source.settings.allows_power());
+    let Some(stack) = stack.filter(is_limited) else {
+        return BTreeSet::new();
+    };
+    let asked = state
+        .nodes()
+        .values()
+        .map(|node| powers::volumes_with_options(control, node));
+    let answers = futures_util::future::join_all(asked).await.into_iter();
+    let assumed = || {
+        limits::given_options(&state, stack)
+            .map(str::to_owned)
+            .collect()
+    };
+    answers
+        .flat_map(|answer| answer.unwrap_or_else(assumed))
+        .collect()
+}
+
+/// Refuses the configurations of a release if they need a permission that the stack's source no longer has.
+pub(super) fn admit_release(
+    state: &State,
+    stack: &str,
+    number: u32,
+    specs: &[ServiceSpec],
+    with_options: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    limits::of_release(state, stack, number, specs, with_options)
+        .map_or(Ok(()), |text| Err(Refusal::first(text)))
 }
 
 /// Refuses a commit whose effects would need a warning, unless an administrator has allowed that commit.

@@ -35,9 +35,9 @@ pub async fn list(control: &Control, _: ListStacksRequest) -> Result<ListStacksR
 
 pub async fn deploy(
     control: &Control,
-    request: DeployStackRequest,
+    mut request: DeployStackRequest,
 ) -> Result<DeployStackReply, Status> {
-    if let Some(spec) = request.dry_run {
+    if let Some(spec) = request.dry_run.take() {
         let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
         check_ports(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull, &request.built).await;
@@ -62,18 +62,40 @@ pub async fn deploy(
     }
     let spec = request
         .spec
+        .take()
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
     let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+    if request.source_run == 0 {
+        return apply(control, &request, &spec, &BTreeSet::new()).await;
+    }
+    let specs: Vec<_> = spec
+        .services
+        .values()
+        .map(|service| &service.spec)
+        .collect();
+    let with_options = sources::volumes_with_options(control, &specs).await;
+    apply(control, &request, &spec, &with_options).await
+}
+
+/// Deploys the stack of a user or of a commit. `with_options` are the volumes that have driver options.
+async fn apply(
+    control: &Control,
+    request: &DeployStackRequest,
+    spec: &StackSpec,
+    with_options: &BTreeSet<String>,
+) -> Result<DeployStackReply, Status> {
     let run = |state: &State| match request.source_run {
         0 => Ok(None),
-        number => sources::admit(state, &spec, number).cloned().map(Some),
+        number => sources::admit(state, spec, number, with_options)
+            .cloned()
+            .map(Some),
     };
     // Before any image is looked up.
     control.read_own(run)?;
-    check_ports(control, &spec).await?;
+    check_ports(control, spec).await?;
     let images = match request.source_run {
-        0 => Resolved::new(control, &spec, &request.pull, &[]).await,
-        _ => Resolved::of_commit(control, &spec, &request.pull).await?,
+        0 => Resolved::new(control, spec, &request.pull, &[]).await,
+        _ => Resolved::of_commit(control, spec, &request.pull).await?,
     };
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());
     let inputs = &request.source_inputs;
@@ -87,7 +109,7 @@ pub async fn deploy(
         ..control.clone()
     }
     .change_stack(&spec.name, |state, at| {
-        check_client_level(state, &spec, request.level)?;
+        check_client_level(state, spec, request.level)?;
         let pinned = images.pinned(state);
         let mut author = deploy::Author {
             commit: String::new(),

@@ -1,10 +1,16 @@
 //! Keeps the commits of a source within their stack. Pure.
 
+mod names;
+mod rollback;
+
+pub(crate) use rollback::of_release;
+
+use crate::shared_names::volumes::{has_prefix, may_be_same, mounted, users};
 use api::message;
 use api::model::{
     BackupOptions, BackupPolicy, Command, KeptPolicy, Message, Mount, MountSource, NetworkMode,
-    Release, SOURCE_TAG, ServiceSpec, StackSource, StackSpec, VolumePolicy, is_source_place,
-    registry_of, source_repository,
+    PayloadKey, Release, SOURCE_TAG, ServiceSpec, StackSource, StackSpec, VolumePolicy,
+    is_source_place, registry_of, source_repository,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,6 +119,8 @@ struct Check<'a> {
     state: &'a State,
     stack: &'a StackSpec,
     source: &'a StackSource,
+    /// Volumes that have driver options on a node.
+    with_options: &'a BTreeSet<String>,
     /// Refusals, each with the value of `--allow` that lifts it.
     problems: BTreeSet<(String, String)>,
 }
@@ -138,11 +146,17 @@ pub(crate) fn allow_commit_command(stack: &str, source: &StackSource) -> Option<
 }
 
 /// Returns all that a commit's stack may not have, with the cure.
-pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -> Option<Message> {
+pub(crate) fn problems(
+    state: &State,
+    stack: &StackSpec,
+    source: &StackSource,
+    with_options: &BTreeSet<String>,
+) -> Option<Message> {
     let mut check = Check {
         state,
         stack,
         source,
+        with_options,
         problems: BTreeSet::new(),
     };
     // All fields are named, so that a new one doesn't compile without its check.
@@ -159,12 +173,7 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
     for (key, is_declared) in
         declared.chain(external_payloads.iter().map(|key| (key.clone(), false)))
     {
-        let owner = state
-            .payloads()
-            .values()
-            .find(|it| it.spec.key() == key)
-            .map(|it| it.spec.stack.as_deref());
-        check.object(key.kind.as_str(), &key.name, is_declared, owner);
+        check.payload(&key, is_declared);
     }
     for name in volumes.keys().chain(policies.keys()) {
         check.volume(name);
@@ -179,30 +188,83 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
     }
     let foreign = foreign_images(state, &stack.name, source);
     for service in services.values() {
-        check.service(&service.spec, &foreign);
+        check.service(&service.spec);
+        check.image(&service.spec, &foreign);
+        for (network, aliases) in &service.networks {
+            check.dns_names(&service.spec, network, aliases);
+        }
     }
-    let (texts, allowed): (Vec<_>, BTreeSet<_>) = check.problems.into_iter().unzip();
-    let command = allow_command(&stack.name, source.settings.allowed.iter().chain(&allowed));
-    (!texts.is_empty()).then(|| {
-        message!(
-            "a commit may use only what belongs to its stack: {}", texts.join(", ");
-            "change the commit,";
-            "or as an administrator who trusts it run {command}" => command
-        )
-    })
+    let (texts, command) = check.result()?;
+    Some(message!(
+        "a commit may use only what belongs to its stack: {texts}";
+        "change the commit,";
+        "or as an administrator who trusts it run {command}" => command
+    ))
+}
+
+/// Returns the volumes to which a stack gives driver options, now or in a kept release.
+pub(crate) fn given_options<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a str> {
+    let own = specs(state).filter(move |spec| spec.stack.as_deref() == Some(stack));
+    own.flat_map(mounted)
+        .filter(|(_, mount)| mount.has_plugin() || !mount.options.driver_opts.is_empty())
+        .map(|(name, _)| name)
 }
 
 impl Check<'_> {
+    /// Returns the refusals, if there are any, and the command that lifts them.
+    fn result(self) -> Option<(String, Command)> {
+        let (texts, allowed): (Vec<_>, BTreeSet<_>) = self.problems.into_iter().unzip();
+        let command = allow_command(
+            &self.stack.name,
+            self.source.settings.allowed.iter().chain(&allowed),
+        );
+        (!texts.is_empty()).then(|| (texts.join(", "), command))
+    }
+
+    /// Refuses something unless the source has this very exception. A wildcard doesn't count.
+    fn require_exactly(&mut self, text: String, exception: String) {
+        if !self.source.settings.allowed.contains(&exception) {
+            self.problems.insert((text, exception));
+        }
+    }
+
+    fn payload(&mut self, key: &PayloadKey, is_declared: bool) {
+        let owner = self
+            .state
+            .payloads_named(key)
+            .next()
+            .map(|it| it.spec.stack.as_deref());
+        self.object(key.kind.as_str(), &key.name, is_declared, owner);
+    }
+
+    /// Checks a volume that keeps the options of its creation, such as a bind, although its mount names none.
+    fn kept_options(&mut self, name: &str) {
+        let is_same = |other: &str| may_be_same(name, other);
+        if self.source.settings.allows_power() || !self.with_options.iter().any(|it| is_same(it)) {
+            return;
+        }
+        // An administrator has created a volume that the stack mounts and never gave options.
+        let mut deployed = self
+            .state
+            .services_of_stack(&self.stack.name)
+            .flat_map(|it| mounted(&it.spec));
+        if !deployed.any(|(own, _)| own == name)
+            || given_options(self.state, &self.stack.name).any(is_same)
+        {
+            self.require_exactly(
+                format!("not the volume {name} (it was created with driver options)"),
+                format!("volume:{name}"),
+            );
+        }
+    }
+
     fn is_own(&self, owner: Option<&str>) -> bool {
         owner == Some(&self.stack.name)
     }
 
     /// Returns true if a name begins with the stack's, and with that of no other stack that is longer.
     fn has_own_prefix(&self, name: &str) -> bool {
-        let begins = |stack: &str| {
-            name.strip_prefix(stack)
-                .is_some_and(|rest| rest.starts_with('_'))
-        };
+        let begins = |stack: &str| has_prefix(name, stack);
         let own = &self.stack.name;
         begins(own)
             && !self
@@ -227,51 +289,29 @@ impl Check<'_> {
         self.require(is_own, kind, name);
     }
 
-    /// Returns the mounts of the stack's services with the names of these, now and in its kept releases.
-    fn earlier_mounts(&self) -> impl Iterator<Item = (&String, &Mount)> {
-        let own = specs(self.state).filter(|it| self.is_own(it.stack.as_deref()));
-        own.flat_map(|it| {
-            it.template
-                .container
-                .mounts
-                .iter()
-                .map(move |mount| (&it.name, mount))
-        })
-    }
-
     fn volume(&mut self, name: &str) {
-        // A template may become any text.
-        let (start, is_template) = name
-            .split_once("{{")
-            .map_or((name, false), |it| (it.0, true));
-        let may_be = |other: &str| match other.split_once("{{") {
-            Some((other, _)) => {
-                start.starts_with(other) || (is_template && other.starts_with(start))
-            }
-            None => other == name || (is_template && other.starts_with(start)),
-        };
+        let may_be = |other: &str| may_be_same(name, other);
         let others = self
             .state
             .services()
             .values()
             .filter(|it| !self.is_own(it.spec.stack.as_deref()));
-        let mounts = others.flat_map(|it| &it.spec.template.container.mounts);
-        let mounted = mounts.filter_map(|mount| match &mount.source {
-            MountSource::Volume(other) => Some(other),
-            _ => None,
-        });
+        let used = others
+            .flat_map(|it| mounted(&it.spec))
+            .map(|(name, _)| name);
         let stacks = self
             .state
             .stacks()
             .values()
             .filter(|it| it.name != self.stack.name);
-        let mut foreign = mounted.chain(stacks.flat_map(|it| &it.volumes));
+        let mut foreign = used.chain(stacks.flat_map(|it| &it.volumes).map(String::as_str));
         // Another service may mount a volume that this stack has had all along.
         let stored = self.state.stacks().get(&*self.stack.name);
         let is_known = stored.is_some_and(|it| it.volumes.iter().any(|own| own == name))
-            || self
-                .earlier_mounts()
-                .any(|(_, it)| matches!(&it.source, MountSource::Volume(own) if own == name));
+            || specs(self.state)
+                .filter(|it| self.is_own(it.stack.as_deref()))
+                .flat_map(mounted)
+                .any(|(own, _)| own == name);
         // A removed stack `shop_old` leaves volumes such as `shop_old_data`.
         let is_left = |other: &str| {
             may_be(other)
@@ -279,9 +319,13 @@ impl Check<'_> {
                     .get(self.stack.name.len() + 1..)
                     .is_some_and(|rest| rest.contains('_'))
         };
-        let is_own = self.has_own_prefix(start)
+        // The reverse: the stack `shop` has left `shop_old_data`, and this one is `shop_old`.
+        let is_inherited = users(self.state, name).next().is_some()
+            && !users(self.state, name).any(|user| has_prefix(user, &self.stack.name));
+        let is_own = self.has_own_prefix(name)
             && (is_known
-                || !(foreign.any(|other| may_be(other))
+                || !(is_inherited
+                    || foreign.any(may_be)
                     || self.state.volumes().keys().any(|it| is_left(it))));
         self.require(is_own, "volume", name);
     }
@@ -366,22 +410,8 @@ impl Check<'_> {
         spec.outreach()
     }
 
-    fn service(&mut self, spec: &ServiceSpec, foreign_images: &BTreeSet<&str>) {
-        if let Some(power) = self
-            .power(spec)
-            .filter(|_| !self.source.settings.allows_power())
-        {
-            self.problems.insert((
-                format!("not a service that {power} ({})", spec.name),
-                "power".into(),
-            ));
-        }
+    fn image(&mut self, spec: &ServiceSpec, foreign_images: &BTreeSet<&str>) {
         let container = &spec.template.container;
-        for mount in &container.mounts {
-            if let MountSource::Volume(name) = &mount.source {
-                self.volume(name);
-            }
-        }
         let image = repository(&container.image);
         // The start of an id names any image of a node.
         let is_id = image == "sha256" || container.image.bytes().all(|b| b.is_ascii_hexdigit());
@@ -401,8 +431,26 @@ impl Check<'_> {
             "image",
             image,
         );
+    }
+
+    fn service(&mut self, spec: &ServiceSpec) {
+        if let Some(power) = self
+            .power(spec)
+            .filter(|_| !self.source.settings.allows_power())
+        {
+            self.problems.insert((
+                format!("not a service that {power} ({})", spec.name),
+                "power".into(),
+            ));
+        }
+        for (name, mount) in mounted(spec) {
+            self.volume(name);
+            if !mount.has_plugin() && mount.options.driver_opts.is_empty() {
+                self.kept_options(name);
+            }
+        }
         for route in &spec.routes {
-            self.require(false, "host", &route.host);
+            self.route(route);
             if let Some(auth) = &route.forward_auth {
                 let names = [
                     format!("{}_{}", self.stack.name, auth.service),
@@ -421,13 +469,14 @@ impl Check<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{mount, service, state_of};
+    use crate::testing::{
+        apply, deploy, link, mount, service, stack, state_of, two_nodes, web_stack,
+    };
     use api::model::{
         ClusterVolume, CopyState, LEVEL, NodeId, PinnedImage, RegistryAuth, Stack, Timestamp,
         VolumeCopy,
     };
     use api::state::Op;
-    use std::path::Path;
 
     /// Returns the problems of the stack `shop` beside a service of another stack.
     fn refusal(file: &str, allowed: &[&str]) -> String {
@@ -438,16 +487,7 @@ mod tests {
             "docker.io/library/blog-web:1".into(),
             Some(PinnedImage::default()),
         );
-        let (stack, _) = compose::read(compose::Input {
-            stack: "shop",
-            files: vec![("compose.yml".into(), file.into())],
-            env_files: Vec::new(),
-            profiles: Vec::new(),
-            env: &|_| None,
-            read_file: &|_, _| Err(std::io::ErrorKind::NotFound.into()),
-            base_dir: Path::new("/"),
-        })
-        .unwrap();
+        let stack = crate::testing::stack("shop", file);
         let mut source = StackSource::default();
         source.settings.allowed = allowed.iter().map(ToString::to_string).collect();
         let mut own = service(2, "shop_web");
@@ -493,7 +533,7 @@ mod tests {
             Op::CreateService(Box::new(own)),
             Op::PutVolume(Box::new(left)),
         ];
-        problems(&state_of(ops), &stack, &source)
+        problems(&state_of(ops), &stack, &source, &BTreeSet::new())
             .unwrap_or_default()
             .to_string()
     }
@@ -602,5 +642,162 @@ mod tests {
             refusal("services: {web: {image: 'registry.test/shop:2'}}", &[]),
             ""
         );
+    }
+
+    /// Checks that a commit needs exactly one more permission, or none. The volume `shop_host` has driver options.
+    #[track_caller]
+    fn assert_needs(state: &State, stack: &StackSpec, allowed: &str, exception: Option<&str>) {
+        let refusal = |allowed: &[&str]| {
+            let source = link(&mut state.clone(), "shop", allowed);
+            problems(state, stack, &source, &["shop_host".into()].into())
+                .unwrap_or_default()
+                .to_string()
+        };
+        if let Some(exception) = exception {
+            let text = refusal(&[allowed]);
+            assert!(
+                text.ends_with(&format!("'{allowed}' --allow '{exception}'`")),
+                "{exception}: {text}"
+            );
+        }
+        assert_eq!(refusal(&[allowed, exception.unwrap_or(allowed)]), "");
+    }
+
+    #[test]
+    fn a_wildcard_leaves_out_the_hosts_of_other_stacks() {
+        let routes = "x-routes: ['https://bank.shop.test -> 80', 'http://*.eu.shop.test -> 80']";
+        for (url, exception) in [
+            ("https://*.shop.test", None),
+            ("https://free.shop.test", None),
+            ("https://bank.shop.test/login", Some("host:bank.shop.test")),
+            ("http://bank.shop.test", Some("host:bank.shop.test")),
+            ("http://a.eu.shop.test", Some("host:a.eu.shop.test")),
+            ("http://*.eu.shop.test/login", Some("service:bank_web")),
+        ] {
+            let (mut state, shop) = (
+                two_nodes(),
+                web_stack("shop", &format!("x-routes: ['{url} -> 80']"), ""),
+            );
+            deploy(&mut state, &web_stack("bank", routes, ""), "");
+            assert_needs(&state, &shop, "host:*.shop.test", exception);
+            deploy(&mut state, &shop, "a");
+            assert_needs(&state, &shop, "host:*.shop.test", None);
+        }
+    }
+
+    #[test]
+    fn a_commit_takes_no_name_of_others_on_a_shared_network() {
+        for (keys, exception) in [
+            (
+                "networks: {edge: {aliases: [store]}, default: {aliases: [api.pay.test, db]}}",
+                None,
+            ),
+            ("networks: [edge], hostname: 'web-{{.Task.Slot}}'", None),
+            (
+                "networks: {edge: {aliases: [API.pay.test]}}",
+                Some("alias:api.pay.test"),
+            ),
+            (
+                "networks: [edge], hostname: api.pay.test",
+                Some("alias:api.pay.test"),
+            ),
+            (
+                "networks: [edge], container_name: wiki_db",
+                Some("service:wiki_db"),
+            ),
+            ("networks: {edge: {aliases: [db]}}", Some("service:wiki_db")),
+        ] {
+            let (mut state, shop) = (
+                two_nodes(),
+                web_stack(
+                    "shop",
+                    keys,
+                    "networks: {edge: {external: true, name: wiki_default}}",
+                ),
+            );
+            deploy(
+                &mut state,
+                &stack("wiki", "services: {web: {image: app}, db: {image: app}}"),
+                "",
+            );
+            deploy(&mut state, &web_stack("shop", "", ""), "a");
+            assert_needs(&state, &shop, "network:wiki_default", exception);
+            deploy(&mut state, &shop, "b");
+            assert_needs(&state, &shop, "network:wiki_default", None);
+        }
+    }
+
+    #[test]
+    fn a_volume_that_has_kept_its_options_needs_a_permission() {
+        let shop = |options| {
+            web_stack(
+                "shop",
+                "volumes: ['host:/h']",
+                &format!("volumes: {{host: {options}}}"),
+            )
+        };
+        let (mut state, plain) = (two_nodes(), shop(""));
+        assert_needs(&state, &plain, "power", None);
+        assert_needs(&state, &plain, "image:app", Some("volume:shop_host"));
+        deploy(&mut state, &plain, "");
+        assert_needs(&state, &plain, "image:app", None);
+        deploy(
+            &mut state,
+            &shop("{driver_opts: {o: bind, device: /srv}}"),
+            "a",
+        );
+        deploy(&mut state, &plain, "b");
+        assert_needs(&state, &plain, "image:app", Some("volume:shop_host"));
+    }
+
+    #[test]
+    fn a_rollback_to_a_commit_needs_its_permissions() {
+        use crate::control::{Author, Rollback, rollback};
+        let external =
+            "networks: {wiki_default: {external: true}}\nconfigs: {wiki_c: {external: true}}";
+        for (keys, exception) in [
+            ("privileged: true", "power"),
+            ("networks: [wiki_default]", "network:wiki_default"),
+            ("configs: [wiki_c]", "config:wiki_c"),
+            ("x-routes: ['http://a.test -> 80']", "host:a.test"),
+        ] {
+            for commit in ["a", ""] {
+                let (mut state, plain) = (two_nodes(), web_stack("shop", "", ""));
+                deploy(
+                    &mut state,
+                    &web_stack("wiki", "configs: [c]", "configs: {c: {content: x}}"),
+                    "",
+                );
+                deploy(&mut state, &web_stack("shop", keys, external), commit);
+                deploy(&mut state, &plain, "b");
+                let request = Rollback {
+                    stack: "shop",
+                    to: Some(1),
+                    ..Rollback::default()
+                };
+                let (ops, _) = rollback(
+                    &state,
+                    &request,
+                    &Author::default(),
+                    Timestamp(5),
+                    rand::random,
+                )
+                .unwrap();
+                apply(&mut state, ops);
+                deploy(&mut state, &plain, "c");
+                for (number, allowed) in [(1, &[][..]), (3, &[]), (3, &[exception])] {
+                    link(&mut state, "shop", allowed);
+                    let specs = &crate::lookup::release(&state, "shop", number)
+                        .unwrap()
+                        .services;
+                    let refusal = of_release(&state, "shop", number, specs, &BTreeSet::new());
+                    assert_eq!(
+                        refusal.is_some(),
+                        allowed.is_empty() && !commit.is_empty(),
+                        "{keys}: {refusal:?}"
+                    );
+                }
+            }
+        }
     }
 }

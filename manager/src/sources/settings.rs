@@ -7,8 +7,9 @@ const INTERVAL_MIN_MS: u64 = 1_000;
 const ITEMS_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 1_024;
 /// Kinds of the objects that `--allow` names.
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 10] = [
     "host",
+    "alias",
     "network",
     "secret",
     "config",

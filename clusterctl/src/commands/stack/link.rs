@@ -43,7 +43,7 @@ pub struct Args {
     /// Deploy the services with this profile too
     #[arg(long, value_name = "PROFILE")]
     profile: Vec<String>,
-    /// Let commits use what isn't the stack's own: host:NAME for routes, network:, volume:, secret:, config:, image:,
+    /// Let commits use what isn't the stack's own: host:NAME for routes, alias:, network:, volume:, secret:, config:, image:,
     /// repository: or service: with a name, or power for privileges and host paths. commit:ID lets one commit take data or its protection away, or admit more clients
     #[arg(long, value_name = "KIND:NAME")]
     allow: Vec<String>,

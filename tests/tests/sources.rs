@@ -357,6 +357,40 @@ fn a_commit_reaches_nothing_outside_its_stack() {
 }
 
 #[test]
+fn a_withdrawn_permission_ends_and_a_commit_waits_for_its_port() {
+    with_repository(1, 1, |_, manager, git| {
+        let push = |keys: &str, rest: &str| {
+            git.push(
+                "Change",
+                &compose(&format!("services: {{web: {{<<: *idle, {keys}}}}}\n{rest}")),
+            )
+        };
+        push(
+            "volumes: ['v:/v:ro']",
+            "volumes: {v: {driver_opts: {type: tmpfs}}}",
+        )?;
+        manager.ok(&format!(
+            "c stack link shop {} --allow image:busybox --allow power",
+            git.url
+        ))?;
+        push("init: true", "")?;
+        manager.ok("c stack link shop --allow image:busybox")?;
+        manager.fails("c stack rollback shop", "--allow 'power'")?;
+        manager.fails("c service rollback shop_web", "--allow 'power'")?;
+        push("volumes: ['v:/v']", "volumes: {v: }")?;
+        manager.fails("c stack sync shop", "--allow 'volume:shop_v'")?;
+
+        manager.deploy(
+            "services: {db: {<<: *idle, ports: [{target: 80, published: 9000, mode: host}]}}",
+        )?;
+        push("ports: ['9000:80']", "")?;
+        manager.fails("c stack sync shop", "published by service s_db")?;
+        manager.ok("c stack rm s")?;
+        manager.prints_soon("c service ls | grep shop_web", "9000")
+    });
+}
+
+#[test]
 fn webhooks_and_pipelines_only_make_the_leader_look() {
     with_repository(1, 1, |lab, manager, mut git| {
         git.serve_https(lab, "git:a-token")?;

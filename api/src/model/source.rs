@@ -149,6 +149,9 @@ pub struct SourceRun {
     /// Digest of the files at `inputs`; empty if any commit may change the stack.
     #[serde(skip)]
     pub digest: String,
+    /// Routes and ports of other stacks that the commit needs. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[serde(skip)]
+    pub awaited: Vec<String>,
 }
 
 impl SourceRun {

@@ -4,7 +4,8 @@ use super::deploy_images::Resolved;
 use super::services::task_ids;
 use super::{Change, Control, actor, deploy, lookup, releases, sources};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_2, LEVEL_0_4, ServiceMode, StackSource, StackSpec};
+use crate::sources::handover;
+use api::model::{LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, ServiceMode, StackSource, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -74,7 +75,22 @@ pub async fn deploy(
         .map(|service| &service.spec)
         .collect();
     let with_options = sources::volumes_with_options(control, &specs).await;
-    apply(control, &request, &spec, &with_options).await
+    // Read before the attempt, because the other stack may give way right after the refusal.
+    let awaited = control.read_own(|state| handover::awaited(state, &spec));
+    let result = apply(control, &request, &spec, &with_options).await;
+    if result.is_err() && !awaited.is_empty() {
+        let note = |state: &State, source: &mut StackSource, _| {
+            let run = source
+                .runs
+                .iter_mut()
+                .find(|run| run.number == request.source_run);
+            if let Some(run) = run.filter(|_| state.level() >= LEVEL_0_5) {
+                run.awaited.clone_from(&awaited);
+            }
+        };
+        control.update_record(&spec.name, note).await?;
+    }
+    result
 }
 
 /// Deploys the stack of a user or of a commit. `with_options` are the volumes that have driver options.

@@ -7,7 +7,7 @@ use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::sources::git::Git;
 use crate::sources::output::{self, Run};
-use crate::sources::{limits, plan, program, results};
+use crate::sources::{handover, limits, plan, program, results};
 use api::message;
 use api::model::{
     Command, Message, RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource,
@@ -51,6 +51,8 @@ pub(super) struct Poll {
     stack: String,
     requested: u64,
     interval_ms: u64,
+    /// Another stack has given up something that the last commit needs. That starts another job too.
+    is_unblocked: bool,
 }
 
 impl Rules for Poll {
@@ -64,6 +66,7 @@ impl Rules for Poll {
             stack: it.name.into(),
             requested: it.content.requested,
             interval_ms: it.content.settings.interval_ms,
+            is_unblocked: handover::is_due(state, it.name, it.content),
         }))
     }
 
@@ -82,6 +85,8 @@ impl Rules for Poll {
 impl Work for Poll {
     fn matters(event: &Event, _: bool) -> bool {
         is_of_source(event)
+            || matches!(event, Event::Service(..))
+            || matches!(event, Event::Record(key, ..) if key.kind == RecordKind::Release)
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {

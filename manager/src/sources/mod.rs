@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `settings` | checks the administrator's choices, pure |
 //! | `plan` | decides after a poll, and chooses the node that builds, pure |
+//! | `handover` | repeats a commit that has waited for a route or a port of another stack, pure |
 //! | `results` | the present outcome of runs, pure |
 //! | `tree` | the list of a commit's files, pure |
 //! | `limits` | refuses what reaches beyond the stack, pure |
@@ -14,6 +15,7 @@
 //! builds, and `limits` the objects of the cluster.
 
 pub(crate) mod git;
+pub(crate) mod handover;
 pub(crate) mod limits;
 pub(crate) mod output;
 pub(crate) mod plan;

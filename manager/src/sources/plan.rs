@@ -62,7 +62,8 @@ pub(crate) fn polled(
     let unfetched = source.runs.iter().take_while(|run| {
         run.commit == *commit && run.manager.is_none() && run.result == RunResult::Failed
     });
-    let is_retry = (1..UNFETCHED_MAX).contains(&unfetched.count());
+    let is_retry = (1..UNFETCHED_MAX).contains(&unfetched.count())
+        || super::handover::is_due(state, stack, source);
     let cause = if source.is_forced {
         RunCause::User
     } else if is_retry || last.is_none_or(|run| run.commit != *commit || run.is_cancelled) {
@@ -345,6 +346,26 @@ mod tests {
             source.runs[0].result = RunResult::Failed;
         }
         assert_eq!(source.runs.len(), 3);
+    }
+
+    #[test]
+    fn a_refused_commit_is_repeated_once_the_other_stack_gives_way() {
+        use crate::testing::{deploy, two_nodes, web_stack};
+        for keys in ["x-routes: ['http://a.test -> 80']", "ports: ['9000:80']"] {
+            let (mut state, source) = (two_nodes(), &mut StackSource::default());
+            deploy(&mut state, &web_stack("blog", keys, ""), "");
+            poll(&state, source, "a", 0);
+            let run = &mut source.runs[0];
+            (run.result, run.manager) = (RunResult::Failed, Some(NodeId(1)));
+            run.awaited = crate::sources::handover::awaited(&state, &web_stack("shop", keys, ""));
+            assert_eq!(poll(&state, source, "a", 0), None);
+            deploy(&mut state, &web_stack("blog", "", ""), "");
+            let mut by_hand = state.clone();
+            release(&mut by_hand, 1, "");
+            assert_eq!(poll(&by_hand, source, "a", 0), None);
+            assert_eq!(poll(&state, source, "a", 0), Some(RunCause::Commit));
+            assert_eq!(poll(&state, source, "a", 0), None);
+        }
     }
 
     #[test]

@@ -183,12 +183,13 @@ pub fn web_stack(name: &str, keys: &str, rest: &str) -> api::model::StackSpec {
 
 /// Deploys a stack without any guard, as a commit unless `commit` is empty.
 pub fn deploy(state: &mut State, stack: &api::model::StackSpec, commit: &str) {
-    let author = crate::control::Author {
+    let author = crate::decisions::Author {
         user: "ann".into(),
         commit: commit.into(),
-        ..crate::control::Author::default()
+        ..crate::decisions::Author::default()
     };
-    let (ops, _) = crate::control::plan(state, stack, &author, Timestamp(5), rand::random).unwrap();
+    let (ops, _) =
+        crate::decisions::plan(state, stack, &author, Timestamp(5), rand::random).unwrap();
     apply(state, ops);
 }
 

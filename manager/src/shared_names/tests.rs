@@ -1,5 +1,5 @@
 use super::*;
-use crate::control::{Author, Rollback, plan, rollback};
+use crate::decisions::{Author, Rollback, plan, rollback};
 use crate::testing::{deploy, link, two_nodes, web_stack};
 use api::model::StackSpec;
 

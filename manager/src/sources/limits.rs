@@ -752,7 +752,7 @@ mod tests {
 
     #[test]
     fn a_rollback_to_a_commit_needs_its_permissions() {
-        use crate::control::{Author, Rollback, rollback};
+        use crate::decisions::{Author, Rollback, rollback};
         let external =
             "networks: {wiki_default: {external: true}}\nconfigs: {wiki_c: {external: true}}";
         for (keys, exception) in [

@@ -10,10 +10,10 @@ mod failover;
 mod lasting;
 mod slots;
 
-pub use difference::{Side, anticipate, departure, difference};
+pub use difference::{Side, departure, difference};
 pub use failover::{Fate, Obstacle, fate, obstacles};
 pub use lasting::lasts;
-pub use slots::{as_next, as_running, without_copy};
+pub use slots::{anticipate, as_next, as_running, without_copy};
 
 use super::backups::{Parts, command_problem, current_copies};
 use super::demand::all_sources;
@@ -138,7 +138,7 @@ pub fn protection<'a>(
             );
         }
         let mut users = volume.into_iter().flat_map(|volume| volume.users.values());
-        let is_anticipated = users.any(|user| user.task == difference::NO_TASK);
+        let is_anticipated = users.any(|user| user.task == slots::NO_TASK);
         for other in covered {
             match all.get_mut(&other) {
                 Some(own) if is_anticipated && other != *name => {

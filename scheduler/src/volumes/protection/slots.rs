@@ -4,8 +4,12 @@ use super::difference::All;
 use super::{add_unnamed, add_uses};
 use crate::view::{newest_first, suits};
 use crate::volumes::backups::current_copies;
-use crate::volumes::{Data, Observed, SlotRef, is_shared_by_plugin, replicas_share, unnamed};
-use api::model::{PathKind, Service, Task, TaskState, split_slot};
+use crate::volumes::{
+    Data, Observed, SlotRef, is_shared_by_plugin, note_use, replicas_share, unnamed,
+};
+use api::model::{
+    NodeId, PathKind, Service, Task, TaskId, TaskState, Timestamp, VolumeUser, split_slot,
+};
 use api::state::State;
 use std::collections::BTreeSet;
 
@@ -113,5 +117,46 @@ pub fn without_copy(
         0
     } else {
         wanted.saturating_sub(placed.count().max(copies.len()))
+    }
+}
+
+/// Task of the copies that [`anticipate`] adds.
+pub(super) const NO_TASK: TaskId = TaskId(0);
+
+/// Adds the copies that the next tasks of `services` will create beside their other data. Backups and standbys then have
+/// the extent that they will have after the update.
+pub fn anticipate<'a>(
+    state: &State,
+    observed: &mut Observed<'_>,
+    services: impl Iterator<Item = &'a Service>,
+) {
+    for service in services.filter(|it| it.spec.mode.replicas().is_some() && state.stays(it)) {
+        let slot = SlotRef::new(service, 1);
+        let node_of = |name: &str| -> Option<NodeId> {
+            let volume = observed.volumes.get(name)?;
+            let copies = volume
+                .copies
+                .iter()
+                .filter(|it| it.state.holds_data() && !volume.is_stale(it.node));
+            copies.map(|copy| copy.node).next()
+        };
+        let (known, new): (Vec<_>, Vec<_>) = slot
+            .data()
+            .partition(|data| observed.volumes.contains_key(&data.name));
+        let Some(node) = known
+            .iter()
+            .find_map(|data| state.nodes().get(&node_of(&data.name)?))
+        else {
+            continue;
+        };
+        let user = VolumeUser {
+            node: Some(node.id),
+            task: NO_TASK,
+            task_created_at: Timestamp::default(),
+            is_retired: false,
+        };
+        for data in new {
+            note_use(&mut observed.volumes, &data.name, slot.name(), node, user);
+        }
     }
 }

@@ -1,0 +1,166 @@
+//! Judges changes that put a service's tasks on nodes without their data.
+
+use super::{Protection, Side, Use, change};
+use crate::volumes::backups::current_copies;
+use crate::volumes::{SlotRef, unnamed};
+use api::model::{
+    Availability, ClusterVolume, DataChange, DataChangeKind as Kind, Node, NodeId, PathKind,
+    Service, TaskState, data_title, is_folder, split_slot,
+};
+
+/// Judges further replicas of a service that get their own copies.
+pub(super) fn of_replicas(before: Side<'_, '_>, name: &str, used: &Use<'_>) -> Option<DataChange> {
+    let mut uses = before.data.get(name).into_iter().flat_map(|old| &old.uses);
+    let was = uses.find(|was| was.service.id == used.service.id);
+    // A global service and the members of a database are meant to have a copy on each node.
+    let earlier = was.unwrap_or(used).service;
+    if used.without_copy <= was.map_or(0, |was| was.without_copy)
+        || earlier.spec.mode.replicas().is_none()
+        || crate::has_members(earlier)
+    {
+        return None;
+    }
+    let (service, title) = (&used.service.spec.name, data_title(name));
+    let text = format!(
+        "new replicas of service {service} start without the data of {title} on other nodes, because each node has a separate copy"
+    );
+    Some(change(Kind::Split, name, used, text))
+}
+
+/// Returns the node from which a move or a restore is taking a volume.
+#[must_use]
+pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
+    let restored = || {
+        volume
+            .restoring()
+            .and_then(|restore| restore.from.filter(|from| *from != restore.to))
+    };
+    volume.moving().map(|moving| moving.from).or_else(restored)
+}
+
+/// Judges a drain that lets a service continue with the folder of the same path on another node.
+fn of_drain(
+    [before, after]: [Side<'_, '_>; 2],
+    name: &str,
+    used: &Use<'_>,
+) -> Option<(Kind, String)> {
+    let is_drained = |side: Side<'_, '_>, id| {
+        side.state
+            .nodes()
+            .get(&id)
+            .is_some_and(|node| node.spec.availability == Availability::Drain)
+    };
+    let (folder, service) = (before.observed.volumes.get(name)?, &used.service.spec.name);
+    let (_, home) = folder.homes().find(|(slot, node)| {
+        split_slot(slot).0 == service && is_drained(after, *node) && !is_drained(before, *node)
+    })?;
+    let mut others = after.state.nodes().values().filter(|node| node.id != home);
+    others.find(|node| node.description.paths.get(name) == Some(&PathKind::Folder))?;
+    let text = format!(
+        "service {service} may continue with another node's files in folder {name}; its data stays on {}",
+        folder.copy_on(home)?.hostname
+    );
+    Some((Kind::Replaced, text))
+}
+
+/// Judges constraints, labels, moves and new mounts that lead a service away from the node with its data. A task waits for its own folders and
+/// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
+pub(super) fn of_placement(
+    [before, after]: [Side<'_, '_>; 2],
+    (name, old): (&str, &Protection<'_>),
+    (was, now): (&Service, &Use<'_>),
+) -> Option<(Kind, String)> {
+    let has_successor = is_folder(name) && was.id != now.service.id;
+    if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
+        return of_drain([before, after], name, now);
+    }
+    let suits = |service, node: &Node| crate::meets_constraints(node, service);
+    let had = |name: &str| {
+        before
+            .data
+            .get(name)
+            .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.id))
+    };
+    let added = Vec::from_iter(
+        SlotRef::new(now.service, 1)
+            .data()
+            .map(|it| it.name)
+            .filter(|it| !had(it) || (has_successor && !is_folder(it))),
+    );
+    let copies_of = |name: &String| {
+        let volume = before.observed.volumes.get(name);
+        volume
+            .map(|it| current_copies(before.observed, it))
+            .unwrap_or_default()
+    };
+    let is_pulled_from = |node: &Node| {
+        let mut copies = added.iter().map(copies_of);
+        copies.any(|all| !all.is_empty() && all.iter().all(|(_, it)| it.node != node.id))
+    };
+    // The first of its services to get a node decides where a new volume is. Of several copies, a slot may get any.
+    let is_shared = |name: &String| {
+        let uses = after.data.get(name).map_or(&[][..], |it| &it.uses);
+        !is_folder(name)
+            && copies_of(name).is_empty()
+            && uses.iter().any(|it| it.service.id != now.service.id)
+            || copies_of(name).len() > 1
+    };
+    let may_be_pulled =
+        old.is_unnamed && before.state.nodes().len() > 1 && added.iter().any(is_shared);
+    // A task stays on a node that has lost a label, until its next update.
+    let is_replaced = was.spec.template != now.service.spec.template;
+    let must_leave = |node: &Node| {
+        let is_moved = |side: Side<'_, '_>| {
+            let mut own = side
+                .data
+                .iter()
+                .filter(|(_, data)| data.uses.iter().any(|used| used.service.id == was.id));
+            own.any(|(name, _)| {
+                side.observed.volumes.get(name).and_then(departure) == Some(node.id)
+            })
+        };
+        let next = after
+            .state
+            .nodes()
+            .get(&node.id)
+            .map_or(node, AsRef::as_ref);
+        is_pulled_from(node)
+            || (is_moved(after) && !is_moved(before))
+            || !suits(now.service, next) && (has_successor || is_replaced || suits(was, node))
+    };
+    let copies = before
+        .observed
+        .volumes
+        .get(name)
+        .into_iter()
+        .flat_map(|it| &it.copies);
+    let of_copies = copies.filter(|it| it.state.holds_data()).map(|it| it.node);
+    let tasks = before.state.tasks_of_service(was.id);
+    let live = tasks.filter(|it| old.is_unnamed && it.desired <= TaskState::Running);
+    let mut of_tasks = Vec::from_iter(live.filter_map(|it| it.node));
+    if old.is_unnamed && of_tasks.is_empty() {
+        of_tasks.extend(unnamed::last_used(before.state, was.id).map(|it| it.node.id));
+    }
+    let left = of_copies
+        .chain(of_tasks)
+        .filter_map(|id| before.state.nodes().get(&id))
+        .max_by_key(|node| must_leave(node))
+        .filter(|node| may_be_pulled || must_leave(node))?;
+    let leaves = if must_leave(left) {
+        "can't stay on"
+    } else {
+        "may have to leave"
+    };
+    let (service, node) = (&now.service.spec.name, &left.description.hostname);
+    let files = match (old.is_unnamed, now.path) {
+        (true, "") => "its anonymous volumes".to_owned(),
+        (true, path) => format!("its files at {path}, in an anonymous volume"),
+        (false, _) => format!("the files of {}", data_title(name)),
+    };
+    Some((
+        Kind::Replaced,
+        format!(
+            "service {service} {leaves} node {node}, which has {files}; elsewhere it starts without them, and gets them back only on that node"
+        ),
+    ))
+}

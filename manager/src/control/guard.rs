@@ -349,9 +349,7 @@ pub(super) fn keep_policies(state: &State, stack: &str, file: Option<&StackSpec>
                 },
             )
         });
-    let decided = state
-        .records::<KeptPolicy>()
-        .filter(|it| declares(it.name) || (it.content.stack == stack && mounts(it.name)));
+    let decided = state.records::<KeptPolicy>().filter(|it| declares(it.name));
     kept.chain(decided.map(|it| Op::remove_record::<KeptPolicy>(it.name)))
         .collect()
 }

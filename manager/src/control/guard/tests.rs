@@ -118,6 +118,22 @@ impl Cluster {
         self.state.service_by_name(name).unwrap()
     }
 
+    fn node_of(&self, service: &str) -> NodeId {
+        let mut tasks = self.state.tasks_of_service(self.service(service).id);
+        tasks.find_map(|task| task.node).unwrap()
+    }
+
+    fn describe(&mut self, id: NodeId, edit: impl Fn(&mut NodeDescription)) {
+        let mut node = Node::clone(&self.state.nodes()[&id]);
+        edit(&mut node.description);
+        self.commit(vec![Op::SetNodeStatus {
+            id,
+            status: node.status,
+            description: Some(Box::new(node.description)),
+            addr: None,
+        }]);
+    }
+
     fn has_backup(&self, volume: &str) -> bool {
         policies(&self.state)
             .get(volume)
@@ -805,4 +821,30 @@ fn a_slot_waits_for_a_node_that_is_removed_before_the_next_pass() {
     let node = |cluster: &Cluster| cluster.state.tasks().values().find_map(|task| task.node);
     cluster.change(vec![Op::RemoveNode(node(&cluster).unwrap())]);
     assert_eq!(node(&cluster), None);
+}
+
+#[test]
+fn a_removed_stacks_policy_returns_with_an_external_volume_or_ends_with_a_warning() {
+    for (policy, end) in [
+        (backup(), "no more backups"),
+        (standby(), "loses its standby"),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&file("shop_db", "shop_db", policy.clone()));
+        cluster.describe(cluster.node_of("shop_db"), |node| {
+            node.volumes = vec!["shop_db".into()]
+        });
+        let (plain, mut external) = (
+            file("shop_db", "shop_db", None),
+            file("shop_db", "shop_db", None),
+        );
+        external.volumes.clear();
+
+        cluster.change(removal(&cluster.state, "shop").unwrap().0);
+        assert!(!cluster.deploy(&external).concat().contains("Warning"));
+        assert_eq!(policies(&cluster.state).remove("shop_db"), policy.as_ref());
+
+        cluster.change(removal(&cluster.state, "shop").unwrap().0);
+        assert!(cluster.deploy(&plain).concat().contains(end), "{end}");
+    }
 }

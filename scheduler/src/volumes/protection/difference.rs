@@ -7,7 +7,9 @@ pub use placement::departure;
 
 use super::{Protection, Use};
 use crate::volumes::Observed;
-use api::model::{DataChange, DataChangeKind as Kind, Failover, Service, data_title, is_folder};
+use api::model::{
+    DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Service, data_title, is_folder,
+};
 use api::state::State;
 use mounts::{deleted_elsewhere, hidden, of_image, of_mount, of_unnamed, unmounted};
 use placement::{of_placement, of_replicas};
@@ -129,6 +131,10 @@ pub fn difference<'a>(
         );
     }
     let policies = crate::volumes::policies(before.state);
+    let policy_of = |name: &str| {
+        let kept = || Some(&before.state.record::<KeptPolicy>(name)?.content.policy);
+        policies.get(name).copied().or_else(kept)
+    };
     // A policy returns with its volume, and may not suit the new writers.
     for (name, new) in after.data.iter().filter(|(name, it)| {
         it.exists && before.data.get(*name).is_none_or(|old| !old.is_written())
@@ -145,15 +151,17 @@ pub fn difference<'a>(
                 format!("{} gets no more backups: {problem}", data_title(name)),
             ));
         } else if let Some((policy, used)) =
-            policies.get(name).zip(new.uses.iter().find(|it| it.writes))
-            && before.state.writers_of(name).next().is_some()
+            policy_of(name).zip(new.uses.iter().find(|it| it.writes))
         {
-            // A service that is leaving has kept the policy in force.
-            let old = Protection {
+            let mut old = Protection {
                 backup: policy.backup.as_ref(),
                 standby: policy.standby,
                 ..Protection::default()
             };
+            // Only a service that is leaving could fail over until now.
+            if before.state.writers_of(name).next().is_none() {
+                old.failover_problems.clone_from(&new.failover_problems);
+            }
             let effects = of_protection(name, &old, new).into_iter();
             found.extend(effects.map(|(kind, text)| change(kind, name, used, text)));
         }

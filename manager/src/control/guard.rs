@@ -10,7 +10,7 @@ use super::validate;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
     DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, Message, MountSource, Service,
-    ServiceId, StackSpec, Timestamp,
+    ServiceId, StackSpec, Timestamp, is_folder,
 };
 use api::state::{Op, State, Transaction};
 use api::{message, warning};
@@ -18,7 +18,7 @@ use reach::Reach;
 use scheduler::volumes::protection::{
     Side, anticipate, as_next, as_running, difference, protection,
 };
-use scheduler::volumes::{Scope, failing_over, observe_within};
+use scheduler::volumes::{Scope, changes, failing_over, observe, observe_within, put};
 use std::collections::BTreeSet;
 
 /// Effects of a change.
@@ -117,6 +117,11 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
         judge_data(before, &scope, ops, at, &mut verdict)?;
     }
     verdict.changes.extend(opened);
+    // Only a node's own report tells its folders from its files, and no pass may have stored them yet.
+    if matches!(ops[..], [Op::RemoveNode(_)]) {
+        let unstored = changes(before, &observe(before), at).into_iter();
+        ops.splice(..0, unstored.filter(|data| is_folder(&data.name)).map(put));
+    }
 
     let mut names = BTreeSet::new();
     for change in &verdict.changes {

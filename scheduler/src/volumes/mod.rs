@@ -34,8 +34,8 @@ pub use hidden::hidden_data;
 pub use mounts::writes_remotely;
 pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
-pub use observe::{Observed, observe, observe_within};
-pub(crate) use observe::{changes, last_users, note_use};
+pub use observe::{Observed, changes, observe, observe_within};
+pub(crate) use observe::{last_users, note_use};
 pub use plugins::{
     is_shared_by_plugin, plugin_of, plugin_refusal, plugin_refusal_on, reported_plugin,
     waits_for_plugin,

@@ -142,11 +142,8 @@ fn observe_part<'a>(
 }
 
 /// Returns the volumes that have to be stored.
-pub(crate) fn changes(
-    state: &State,
-    observed: &Observed<'_>,
-    now: Timestamp,
-) -> Vec<ClusterVolume> {
+#[must_use]
+pub fn changes(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<ClusterVolume> {
     if state.level() < LEVEL_0_2_PRE {
         return Vec::new();
     }

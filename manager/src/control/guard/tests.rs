@@ -804,23 +804,36 @@ fn a_label_a_drain_or_a_removal_that_ends_a_failover_is_said() {
 
 #[test]
 fn a_slot_waits_for_a_node_that_is_removed_before_the_next_pass() {
-    let (mut cluster, file) = (Cluster::new(), file("shop_db", "shop_db", None));
-    let planned = plan(
-        &cluster.state,
-        &file,
-        &Author::default(),
-        cluster.now,
-        rand::random,
-    );
-    cluster.commit(planned.unwrap().0);
-    for transaction in
-        scheduler::schedule(&cluster.state, cluster.now, &mut rand::random).transactions
-    {
-        cluster.commit(transaction.ops);
+    for source in [
+        MountSource::Volume("shop_db".into()),
+        MountSource::Bind("/srv/db".into()),
+    ] {
+        let mut cluster = Cluster::new();
+        for id in [1, 2, 3].map(NodeId) {
+            cluster.describe(id, |node| {
+                node.paths = [("/srv/db".into(), PathKind::Missing)].into()
+            });
+        }
+        let file = edited(file("shop_db", "shop_db", None), |spec| {
+            spec.template.container.mounts[0].source = source.clone();
+        });
+        let planned = plan(
+            &cluster.state,
+            &file,
+            &Author::default(),
+            cluster.now,
+            rand::random,
+        );
+        cluster.commit(planned.unwrap().0);
+        for transaction in
+            scheduler::schedule(&cluster.state, cluster.now, &mut rand::random).transactions
+        {
+            cluster.commit(transaction.ops);
+        }
+        let node = |cluster: &Cluster| cluster.state.tasks().values().find_map(|task| task.node);
+        cluster.change(vec![Op::RemoveNode(node(&cluster).unwrap())]);
+        assert_eq!(node(&cluster), None, "{source:?}");
     }
-    let node = |cluster: &Cluster| cluster.state.tasks().values().find_map(|task| task.node);
-    cluster.change(vec![Op::RemoveNode(node(&cluster).unwrap())]);
-    assert_eq!(node(&cluster), None);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use api::model::{
     ClientLimits, DataChange, DataChangeKind, NetworkMode, Protocol, Route, ServiceId, ServiceSpec,
 };
 use api::state::State;
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use std::collections::BTreeMap;
 
 /// Maximum number of effects of one change. A range can open thousands of ports.
@@ -60,17 +60,19 @@ impl Listener<'_> {
         let is_local = |addr: &str| addr.starts_with("127.");
         let is_unbound = is_local(&old.host_ip) || (host_ip.is_empty() && !old.host_ip.is_empty());
         let subnets = |texts: &[String]| {
+            if texts.is_empty() {
+                return vec![Ipv4Net::default().into(), Ipv6Net::default().into()];
+            }
             IpNet::aggregate(&texts.iter().filter_map(|text| text.parse().ok()).collect())
         };
         let (former, key) = (
             subnets(&old.allow),
             self.route.map_or("x-allow", |_| "allow"),
         );
-        let is_added =
-            |new: &IpNet| !former.is_empty() && !former.iter().any(|old| old.contains(new));
+        let is_added = |new: &IpNet| !former.iter().any(|old| old.contains(new));
         let lost = match subnets(allow).into_iter().find(is_added) {
             _ if is_local(host_ip) || self.target.1 == 0 => return None,
-            _ if allow.is_empty() && !former.is_empty() => key,
+            Some(IpNet::V4(_)) if allow.is_empty() => key,
             _ if old.basic_auth && !basic_auth => "basic_auth",
             _ if old.forward_auth && !forward_auth => "forward_auth",
             _ if is_unbound && self.route.is_none() => &format!("address {}", old.host_ip),

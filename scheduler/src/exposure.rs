@@ -152,13 +152,18 @@ pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -
                     .any(|own| own.service == was.service && own.name == now.name)
                 || (is_new && new.iter().all(|own| own.service != was.service))
         });
-        let mut to_target = old
-            .iter()
-            .filter(|was| (was.service, was.target) == (now.service, now.target));
+        let spec = next[&now.service]?;
+        let is_renamed = |id: &ServiceId| {
+            let image = &state.services()[id].spec.template.container.image;
+            is_new && next[id].is_none() && *image == spec.template.container.image
+        };
+        let mut to_target = old.iter().filter(|was| {
+            was.target == now.target && (was.service == now.service || is_renamed(&was.service))
+        });
         let is_wider = |was: &Listener<'_>| now.widens(&was.limits).is_some();
         let of_target = || to_target.clone().all(is_wider).then(|| to_target.next())?;
         let was = at_address.filter(|was| is_wider(was)).or_else(of_target)?;
-        let (spec, loss) = (next[&now.service]?, now.widens(&was.limits)?);
+        let loss = now.widens(&was.limits)?;
         let origin = (was.name != *name).then(|| format!(", compared with {}", was.name));
         Some(DataChange {
             kind: DataChangeKind::Opened,

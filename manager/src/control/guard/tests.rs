@@ -642,7 +642,8 @@ fn each_way_to_admit_more_clients_stops_a_commit() {
     let (port, site) = ("9000 10.0.0.0/24", "http://a.test 10.0.0.0/24");
     let admin = ["http://a.test", "http://a.test/admin 10.0.0.0/24"];
     #[rustfmt::skip]
-    let cases: [(&[&str], &str, &[&str], &str); 18] = [
+    let cases: [(&[&str], &str, &[&str], &str); 19] = [
+        (&[port], "shop_new", &["9001"], "compared with port 9000/tcp"),
         (&["9000 0.0.0.0/0 ::/0"], "shop_web", &["9000"], ""),
         (&["9000 0.0.0.0/0"], "shop_web", &["9000"], "now also allows ::/0"),
         (&["9000 0.0.0.0/0 10.0.0.0/24"], "shop_web", &[port], ""),

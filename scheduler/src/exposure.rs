@@ -2,6 +2,7 @@
 
 use api::model::{
     ClientLimits, DataChange, DataChangeKind, NetworkMode, Protocol, Route, ServiceId, ServiceSpec,
+    Timestamp,
 };
 use api::state::State;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -9,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// Maximum number of effects of one change. A range can open thousands of ports.
 const EFFECTS_MAX: usize = 20;
+/// Milliseconds for which an opened port or route is a finding: a week.
+pub const SHOWN_MS: u64 = 7 * 24 * 3_600_000;
 
 /// A published port or a route.
 #[derive(PartialEq)]
@@ -102,14 +105,29 @@ fn serving<'l, 'a>(
 
 /// Returns the ports and routes that admit more clients once some services have these configurations. `None` removes one.
 #[must_use]
-pub fn opened(state: &State, next: &BTreeMap<ServiceId, Option<&ServiceSpec>>) -> Vec<DataChange> {
+pub fn opened(
+    state: &State,
+    next: &BTreeMap<ServiceId, Option<&ServiceSpec>>,
+    at: Timestamp,
+) -> Vec<DataChange> {
     let (mut old, mut new) = (Vec::new(), Vec::new());
     for (&id, spec) in next {
         let service = state.services().get(&id);
-        let [present, wanted] = [service.map(|service| &service.spec), *spec]
+        let [mut present, wanted] = [service.map(|service| &service.spec), *spec]
             .map(|spec| Vec::from_iter(spec.into_iter().flat_map(|spec| listeners(id, spec))));
         if present == wanted {
             continue;
+        }
+        // The finding about an opened listener passes to the one that replaces it.
+        for stored in state.records::<DataChange>() {
+            let change = stored.content;
+            if let Some(limits) = change.limits.as_ref().filter(|_| change.service == id)
+                && at.since_ms(stored.meta.updated_at) < SHOWN_MS
+                && wanted.iter().all(|own| own.name != change.data)
+                && let Some(own) = present.iter_mut().find(|own| own.name == change.data)
+            {
+                own.limits.clone_from(limits);
+            }
         }
         // A release that has not worked may have dropped some.
         let worked =

@@ -100,7 +100,7 @@ impl Verdict {
 /// If the state refuses the transaction, or the cluster can't make it harmless yet.
 pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict, Refusal> {
     let reach = Reach::of(before, ops);
-    let opened = scheduler::exposure::opened(before, &reach.services);
+    let opened = scheduler::exposure::opened(before, &reach.services, at);
     let mut verdict = Verdict {
         is_release: reach.is_release,
         has_bin: before

@@ -69,10 +69,9 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
 
 /// Returns the finding about a port or a route that admits more clients. It ends after a week.
 fn opened(state: &State, stored: &Stored<'_, DataChange>, now: Timestamp) -> Option<Finding> {
-    const WEEK_MS: u64 = 7 * 24 * 3_600_000;
     let severity = match now.since_ms(stored.meta.updated_at.or_long_ago(now)) {
         ..EVENT_WARNS_MS => Severity::Warning,
-        EVENT_WARNS_MS..WEEK_MS => Severity::Note,
+        EVENT_WARNS_MS..scheduler::exposure::SHOWN_MS => Severity::Note,
         _ => return None,
     };
     let object = Subject::service(state.services().get(&stored.content.service)?);

@@ -865,3 +865,26 @@ fn a_removed_stacks_policy_returns_with_an_external_volume_or_ends_with_a_warnin
         assert!(cluster.deploy(&plain).concat().contains(end), "{end}");
     }
 }
+
+#[test]
+fn the_finding_of_an_opened_port_follows_a_new_number_or_name_until_it_is_acknowledged() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&exposed("shop_web", &["9000 10.0.0.0/24"]));
+    for (service, port) in [
+        ("shop_web", "9000"),
+        ("shop_web", "9001"),
+        ("shop_new", "9001"),
+    ] {
+        cluster.deploy(&exposed(service, &[port]));
+        let (found, text) = (
+            cluster.findings(),
+            format!("{service} admits more clients: port {port}"),
+        );
+        assert!(found.len() == 1 && found[0].contains(&text), "{found:?}");
+    }
+    cluster.change(crate::findings::acknowledged::changes(
+        &cluster.state,
+        "port 9001/tcp",
+    ));
+    assert!(cluster.deploy(&exposed("shop_new", &["9002"])).is_empty());
+}

@@ -103,6 +103,13 @@ pub(super) fn of_image(container: &ContainerSpec) -> Option<&[String]> {
     container.pinned_image.as_ref()?.volumes.as_deref()
 }
 
+/// Returns false if a container's image is known to have no volume at a path.
+#[must_use]
+pub fn may_declare(container: &ContainerSpec, path: &str) -> bool {
+    of_image(container)
+        .is_none_or(|paths| paths.iter().any(|own| Path::new(own) == Path::new(path)))
+}
+
 /// Returns the paths at which a container is known to get volumes without a name.
 pub(super) fn declared(container: &ContainerSpec) -> BTreeSet<&str> {
     let mounts = &container.mounts;

@@ -888,3 +888,41 @@ fn the_finding_of_an_opened_port_follows_a_new_number_or_name_until_it_is_acknow
     ));
     assert!(cluster.deploy(&exposed("shop_new", &["9002"])).is_empty());
 }
+
+#[test]
+fn a_deploy_has_no_note_about_a_volume_that_its_image_has_given_up() {
+    let with = |path: &str| {
+        edited(file("shop_db", "shop_db", None), |spec| {
+            spec.template.container.pinned_image = Some(PinnedImage {
+                volumes: Some(vec![path.into()]),
+                ..PinnedImage::default()
+            });
+        })
+    };
+    let mut cluster = Cluster::new();
+    cluster.deploy(&with("/old"));
+    let mut task = Task::clone(
+        cluster
+            .state
+            .tasks()
+            .values()
+            .find(|task| task.is_running())
+            .unwrap(),
+    );
+    task.status.slot_data = vec!["/old".into()];
+    cluster.commit(vec![Op::SetTaskStatus {
+        id: task.id,
+        status: task.status,
+    }]);
+    for path in ["/old", "/new"] {
+        let planned = plan(
+            &cluster.state,
+            &with(path),
+            &Author::default(),
+            cluster.now,
+            rand::random,
+        );
+        let notes = planned.unwrap().1.notes.concat();
+        assert_eq!(notes.contains("writes to /old"), path == "/old", "{notes}");
+    }
+}

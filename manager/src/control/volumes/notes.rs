@@ -9,7 +9,7 @@ use api::state::State;
 use api::{advice, message, warning};
 use scheduler::volumes::protection::without_copy;
 use scheduler::volumes::{
-    Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
+    Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, may_declare, observe, replicas_share,
 };
 
 /// Returns the remarks of a deploy that changes the state from `before` to `after`.
@@ -55,7 +55,8 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
         let of_image = after
             .tasks_of_service(service.id)
             .filter(|task| task.is_running())
-            .flat_map(|task| &task.status.slot_data);
+            .flat_map(|task| &task.status.slot_data)
+            .filter(|path| may_declare(&service.spec.template.container, path));
         for target in unnamed.chain(of_image.filter(|target| {
             mounts
                 .iter()

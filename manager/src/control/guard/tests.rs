@@ -926,3 +926,13 @@ fn a_deploy_has_no_note_about_a_volume_that_its_image_has_given_up() {
         assert_eq!(notes.contains("writes to /old"), path == "/old", "{notes}");
     }
 }
+
+#[test]
+fn the_removal_of_a_node_names_its_bin() {
+    let mut cluster = Cluster::new();
+    cluster.describe(NodeId(1), |node| {
+        node.bin = vec![bin_name("shop_db", Timestamp(0))]
+    });
+    let notes = crate::control::volumes::notes::of_removal(&cluster.state, NodeId(1));
+    assert!(notes[0].to_string().contains("shop_db.in-bin-"));
+}

@@ -199,6 +199,7 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
         let observed = observe(state);
         let mut plan = DrainPlan {
             waits: scheduler::kept_by_drain(state, &node),
+            others: node.description.bin.clone(),
             ..DrainPlan::default()
         };
         for it in scheduler::stopped_by_drain(state, &node) {

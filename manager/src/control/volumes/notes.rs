@@ -234,7 +234,21 @@ pub fn of_removal(state: &State, node: NodeId) -> Vec<Message> {
             .or(loss_cure(state, &volume.name).leading("you ")),
         })
     });
-    notes.chain(repositories_on(state, node)).collect()
+    let in_bin = state
+        .nodes()
+        .get(&node)
+        .filter(|node| !node.description.bin.is_empty())
+        .map(|node| {
+            let names = api::text::few(node.description.bin.iter().map(String::as_str));
+            message!(
+                "node {} has removed volumes in its bin: {names}",
+                lookup::name(node)
+            )
+        });
+    notes
+        .chain(in_bin)
+        .chain(repositories_on(state, node))
+        .collect()
 }
 
 /// Returns one line for each repository that is a folder of a node.

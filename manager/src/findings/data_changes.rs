@@ -46,7 +46,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         let DataChange { kind, data, stack, text, .. } = stored.content;
         let cure: Message = match kind {
             Kind::SetAside | Kind::Deleted => return None,
-            Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change".into(),
+            Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change. A service that has left their node returns only with a constraint".into(),
             Kind::Replaced | Kind::Unmounted if is_folder(data) => advice!("if you need that data, mount {data} as before"),
             Kind::Replaced | Kind::Unmounted => {
                 advice!("if you need that data, mount {data} as before"; "to see its size: {command}" => volume_inspect(&data))

@@ -8,7 +8,8 @@ use super::record::{ANONYMOUS_LABEL, VolumeRecord};
 use api::findings::{EVENT_SHOWN_MS, EVENT_WARNS_MS};
 use api::model::{Strain, StrainKind, Timestamp, aside_time, bin_name, bin_origin};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
@@ -22,11 +23,24 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INODES_PERCENT_MAX: u32 = 95;
 
 /// The part of the bin that is in memory.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Bin {
     filled: Notify,
     /// Time and report of the last early deletion.
-    emptied: watch::Sender<Option<(Instant, Strain)>>,
+    emptied: watch::Sender<Option<(Timestamp, Strain)>>,
+    /// Keeps `emptied` for the next daemon.
+    file: PathBuf,
+}
+
+impl Bin {
+    pub fn load(file: PathBuf) -> Self {
+        let json = fs::read(&file).unwrap_or_default();
+        Self {
+            filled: Notify::new(),
+            emptied: watch::Sender::new(serde_json::from_slice(&json).ok()),
+            file,
+        }
+    }
 }
 
 /// Returns true if a volume's time is over. `watched` is the time for which this daemon has had it in the bin.
@@ -95,16 +109,17 @@ impl Volumes {
             amount: self.early_deletions().map_or(0, |earlier| earlier.amount) + 1,
             ..Strain::default()
         };
-        self.bin()
-            .emptied
-            .send_replace(Some((Instant::now(), strain)));
+        let (bin, emptied) = (self.bin(), (rpc::now(), strain));
+        // On a full disk, the report lasts only as long as this daemon.
+        let _ = serde_json::to_vec(&emptied).map(|json| fs::write(&bin.file, json));
+        bin.emptied.send_replace(Some(emptied));
         self.notify();
     }
 
     /// Returns the report of early deletions, for a day after the last one.
     pub(crate) fn early_deletions(&self) -> Option<Strain> {
         let (at, strain) = self.bin().emptied.borrow().clone()?;
-        let is_within = |ms| at.elapsed() < Duration::from_millis(ms);
+        let is_within = |ms| rpc::now().0.abs_diff(at.0) < ms;
         is_within(EVENT_SHOWN_MS).then(|| Strain {
             reference: is_within(EVENT_WARNS_MS).into(),
             ..strain
@@ -198,5 +213,7 @@ mod tests {
         assert!(volumes.empty_while(|| volumes.in_bin().len() > 2));
         assert_eq!(volumes.in_bin(), [names[0].as_str(), &names[2]]);
         assert_eq!(volumes.early_deletions().unwrap().name, "b");
+        let restarted = Volumes::new(dir.path());
+        assert_eq!(restarted.early_deletions(), volumes.early_deletions());
     }
 }

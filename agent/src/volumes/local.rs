@@ -91,7 +91,7 @@ impl Volumes {
             changed: Notify::new(),
             retention: Retention::load(state_dir.join("agent/retained")),
             plugins,
-            bin: Bin::default(),
+            bin: Bin::load(state_dir.join("bin-emptied.json")),
         }))
     }
 

@@ -4,8 +4,8 @@ use sim::edits::{self, Counts};
 
 const HISTORIES: u64 = 150;
 /// Seeds of rare histories that have found a fault.
-const RARE: [u64; 12] = [
-    12407, 12979, 13672, 14774, 16136, 17655, 18750, 19202, 19963, 30131, 30207, 30222,
+const RARE: &[u64] = &[
+    12407, 12979, 13672, 14774, 16136, 17655, 18750, 19202, 19963, 30131, 30207, 30222, 100_562,
 ];
 /// Steps and checks that these histories must have, so that they can't pass without testing anything.
 const KINDS: &[&str] = &[
@@ -63,7 +63,7 @@ const KINDS: &[&str] = &[
 #[test]
 fn the_first_histories_pass_and_have_each_kind_of_step_and_check() {
     let mut counts = Counts::default();
-    for seed in (1..=HISTORIES).chain(RARE) {
+    for seed in (1..=HISTORIES).chain(RARE.iter().copied()) {
         let outcome = edits::run(seed, false);
         assert!(outcome.fault.is_none(), "{}", edits::report(seed).unwrap());
         counts.merge(&outcome.counts);

@@ -113,7 +113,15 @@ pub fn obstacles<'a>(
             .flat_map(ConstraintFilter::of)
             .all(|filter| filter.matches(node))
     };
-    let mut others = state.nodes().values().filter(|node| node.id != set.home);
+    // The node to which a user is taking the volumes is their next home.
+    let next = set.volumes(observed).find_map(|volume| {
+        let moving = volume.moving().filter(|moving| moving.promotion.is_none());
+        moving
+            .map(|moving| moving.to)
+            .or(volume.restoring().map(|restore| restore.to))
+    });
+    let home = next.unwrap_or(set.home);
+    let mut others = state.nodes().values().filter(|node| node.id != home);
     if !others.any(|node| node.spec.availability == Availability::Active && suits(node)) {
         found.push(Obstacle::NoNode);
     }

@@ -1,8 +1,8 @@
 //! Decisions of a manager as pure functions and tables, without sockets, clock or store. The simulator runs them.
 
 pub use crate::control::{
-    Author, Rollback, Switch, Verdict, begin_move, begin_restore, guard, needed, one_off_job, plan,
-    postponed, removal, rollback, scaling, single,
+    Author, Rollback, Switch, Verdict, begin_move, begin_put_back, begin_restore, guard, needed,
+    one_off_job, plan, postponed, removal, rollback, scaling, single,
 };
 pub use crate::dispatch::{Bounds, Core, Judgement, Liveness, TICK, When, judge, news};
 pub use crate::findings::backups::restore_wait;

@@ -69,6 +69,7 @@ pub use deploy::{Author, Rollback, plan, postponed, rollback, single};
 pub use guard::{Verdict, judge as guard};
 pub use one_off::job::create as one_off_job;
 pub use releases::Switch;
+pub use repositories::put_back::begin as begin_put_back;
 pub use repositories::restore_plan::begin as begin_restore;
 pub use services::scaling;
 pub use stacks::removal;

@@ -6,7 +6,7 @@
 
 pub(super) mod backup;
 pub(super) mod objects;
-mod put_back;
+pub(super) mod put_back;
 pub(super) mod restore;
 pub(super) mod restore_plan;
 pub(super) mod resume;

@@ -89,7 +89,10 @@ fn slot_obstacle(
 }
 
 /// Returns the transaction that starts the restore, and remarks.
-pub(super) fn begin(
+///
+/// # Errors
+/// If no node has the copy, or its services couldn't use it.
+pub fn begin(
     state: &State,
     (request, origin): (&RestoreVolumeRequest, &str),
     ids: &mut dyn FnMut() -> u128,

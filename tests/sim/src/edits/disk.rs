@@ -4,7 +4,7 @@ use super::FOLDERS;
 use super::file::image_volume;
 use api::model::{
     ContainerSpec, CopyId, MountSource, NodeDescription, PathKind, ServiceId, SlotFiles,
-    StandbyReport, Task, Timestamp, VolumeReport, aside_name, aside_origin, unnamed_name,
+    StandbyReport, Task, Timestamp, VolumeReport, aside_name, aside_origin, bin_name, unnamed_name,
 };
 use api::proto::Needed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,7 @@ pub struct Standby {
 /// The volumes without a name of one slot.
 #[derive(Debug, Clone, Default)]
 struct Slot {
+    name: String,
     volumes: BTreeMap<String, Token>,
     /// Paths at which the last task had one.
     targets: Vec<String>,
@@ -48,10 +49,21 @@ pub struct Mounted {
     pub is_of_image: bool,
 }
 
+impl Mounted {
+    /// Returns the name under which a restore finds the data of a slot.
+    pub fn name(&self, service: &str, slot: u32) -> String {
+        let unnamed = || unnamed_name(&format!("{service}.{slot}"), &self.path);
+        self.source.clone().unwrap_or_else(unnamed)
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct Disk {
     pub volumes: BTreeMap<String, Volume>,
     pub standbys: BTreeMap<String, Standby>,
+    /// Removed data, by its name in the bin. It doesn't expire.
+    pub bin: BTreeMap<String, Token>,
+    removed: Vec<CopyId>,
     folders: BTreeMap<String, Token>,
     slots: BTreeMap<(ServiceId, u32), Slot>,
     /// Time of the last write to each volume without a name that is set aside.
@@ -62,6 +74,8 @@ impl Disk {
     /// Replaces the files in a node's description.
     pub fn describe(&self, description: &mut NodeDescription) {
         description.volumes = self.volumes.keys().cloned().collect();
+        description.bin = self.bin.keys().cloned().collect();
+        description.removed_volumes.clone_from(&self.removed);
         let reports = self.volumes.iter().map(|(name, it)| {
             let written_at = it.token.and_then(|it| self.written_at.get(&it).copied());
             let (id, written_at) = (
@@ -98,7 +112,7 @@ impl Disk {
         slot.map(|it| it.targets.clone()).unwrap_or_default()
     }
 
-    /// Returns all data outside standby copies.
+    /// Returns all data outside standby copies and the bin.
     pub fn tokens(&self) -> impl Iterator<Item = Token> {
         let unnamed = self.slots.values().flat_map(|it| it.volumes.values());
         let named = self.volumes.values().filter_map(|it| it.token);
@@ -155,10 +169,16 @@ impl Disk {
                 }
                 MountSource::Anonymous => {
                     kept.insert(path);
-                    let token = slot.volumes.entry(path.to_owned()).or_insert_with(|| {
-                        let origin = unnamed_name(&task.name(), path);
-                        self.take_back(&origin).unwrap_or_else(&mut *ids)
-                    });
+                    let origin = unnamed_name(&task.name(), path);
+                    if let Some(restored) = self.volumes.remove(&origin).and_then(|own| own.token) {
+                        let (id, token) =
+                            (CopyId(ids()), slot.volumes.insert(path.into(), restored));
+                        self.set_aside(&origin, Volume { id, token }, now);
+                    }
+                    let token = slot
+                        .volumes
+                        .entry(path.to_owned())
+                        .or_insert_with(|| self.take_back(&origin).unwrap_or_else(&mut *ids));
                     self.written_at.insert(*token, now);
                     (None, Some(*token))
                 }
@@ -178,6 +198,7 @@ impl Disk {
         }
         let unnamed = mounted.iter().filter(|it| it.source.is_none());
         slot.targets = unnamed.map(|it| it.path.clone()).collect();
+        slot.name = task.name();
         slot.used_at = task.meta.created_at;
         if !slot.volumes.is_empty() {
             self.slots.insert(key, slot);
@@ -192,13 +213,21 @@ impl Disk {
         (self.volumes).extend(volume.token.and(name).map(|name| (name, volume)));
     }
 
+    /// Moves a volume to the bin, and returns its data.
+    pub fn remove(&mut self, name: &str, now: Timestamp) -> Option<Token> {
+        let volume = self.volumes.remove(name)?;
+        self.removed.push(volume.id);
+        self.bin.insert(bin_name(name, now), volume.token?);
+        volume.token
+    }
+
     fn take_back(&mut self, origin: &str) -> Option<Token> {
         let mut names = self.volumes.keys();
         let last = names.rfind(|it| aside_origin(it) == Some(origin))?.clone();
         self.volumes.remove(&last)?.token
     }
 
-    /// Sets aside or deletes the slots of removed services. Returns true if there were any.
+    /// Sets the slots of removed services aside, or moves them to the bin. Returns true if there were any.
     pub fn collect(
         &mut self,
         needed: &Needed,
@@ -215,6 +244,11 @@ impl Disk {
                 }
             } else if needed.service_ids.contains(&id.to_string()) {
                 self.slots.insert((id, number), slot);
+            } else {
+                for path in &slot.targets {
+                    let name = bin_name(&unnamed_name(&slot.name, path), now);
+                    self.bin.insert(name, slot.volumes[path]);
+                }
             }
         }
         self.slots.len() != count

@@ -42,6 +42,9 @@ pub fn history(seed: u64) -> Vec<Step> {
     for _ in 0..3 {
         steps.extend(it.upkeep());
     }
+    if it.random.chance(25) {
+        steps.extend(it.deletion());
+    }
     steps
 }
 
@@ -101,6 +104,24 @@ impl Generator {
             65..80 => vec![Step::Drain(nodes)],
             _ => vec![self.step()],
         }
+    }
+
+    /// Returns the removal of a stack and its volumes, which the user undoes before or after the next deploy.
+    fn deletion(&mut self) -> [Step; 4] {
+        let stack = self.file().stack;
+        let deploy = Step::Deploy {
+            stack,
+            edits: Vec::new(),
+            broken: None,
+        };
+        let mut steps = [
+            Step::RemoveStack(stack),
+            Step::RemoveVolumes(stack),
+            Step::Undelete(stack),
+            deploy,
+        ];
+        steps.swap(2, self.pick(&[2, 3]));
+        steps
     }
 
     fn deploy_with(&mut self, setting: Setting) -> Step {

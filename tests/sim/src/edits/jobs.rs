@@ -161,11 +161,14 @@ impl Cluster {
                 .snapshots
                 .values()
                 .find(|(listed, _)| listed.id == restore.snapshot);
+            let disk = self.disks.entry(restore.to).or_default();
             let new = Volume {
                 id: restore.copy,
-                token: saved.and_then(|(_, tokens)| tokens[&restore.source]),
+                token: disk
+                    .bin
+                    .remove(&restore.source)
+                    .or_else(|| saved?.1[&restore.source]),
             };
-            let disk = self.disks.entry(restore.to).or_default();
             if let Some(old) = disk.volumes.insert(volume.name.clone(), new) {
                 disk.set_aside(&volume.name, old, self.now);
             }

@@ -39,6 +39,10 @@ pub enum Step {
     Move(String, usize),
     /// `volume restore` of the last snapshot, optionally to a node.
     Restore(String, Option<usize>),
+    /// `volume rm` of each volume of a stack that no service mounts.
+    RemoveVolumes(&'static str),
+    /// `volume restore` of the newest copy in the bins of each volume of a stack.
+    Undelete(&'static str),
 }
 
 impl Step {
@@ -61,6 +65,8 @@ impl Step {
             Self::Drain(_) => "step: drain nodes",
             Self::Move(..) => "step: move a volume",
             Self::Restore(..) => "step: restore a volume",
+            Self::RemoveVolumes(_) => "step: move volumes to the bin",
+            Self::Undelete(_) => "step: restore from the bin",
         }]
     }
 }
@@ -121,6 +127,8 @@ impl fmt::Display for Step {
             Self::Label(nodes) => write!(f, "label only {:?} as slow", hostnames(nodes)),
             Self::Drain(nodes) => write!(f, "drain and activate {:?}", hostnames(nodes)),
             Self::Move(name, node) => write!(f, "move {name} to node{}", node + 1),
+            Self::RemoveVolumes(stack) => write!(f, "remove the unused volumes of {stack}"),
+            Self::Undelete(stack) => write!(f, "restore the volumes of {stack} from the bin"),
             Self::Restore(name, None) => write!(f, "restore {name}"),
             Self::Restore(name, Some(node)) => write!(f, "restore {name} to node{}", node + 1),
         }

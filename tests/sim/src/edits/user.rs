@@ -1,5 +1,7 @@
 //! Takes the steps of a history as the managers' API would, and runs the checks after each.
 
+mod bin;
+
 use super::checks::releases::{self, Undoable, settings};
 use super::checks::{data, doctor, protection};
 use super::cluster::{Cluster, node_id};
@@ -37,6 +39,8 @@ pub struct User {
     undoable: Option<Undoable>,
     /// Position of the last change in the transcript.
     change_began: usize,
+    /// Data that has come back from the bin, by the name of its volume.
+    undeleted: BTreeMap<String, Option<super::disk::Token>>,
 }
 
 impl User {
@@ -50,6 +54,7 @@ impl User {
             protection: protection::Expected::default(),
             released: BTreeSet::new(),
             change_began: 0,
+            undeleted: BTreeMap::new(),
             undoable: None,
         }
     }
@@ -120,6 +125,8 @@ impl User {
                 self.change(planned.map(|ops| (ops, Vec::new())))?
             }
             Step::Restore(name, node) => self.restore(name, *node)?,
+            Step::RemoveVolumes(stack) => self.remove_volumes(stack)?,
+            Step::Undelete(stack) => self.undelete(stack)?,
             Step::Lose(index) => {
                 let node = node_id(*index);
                 doctor::lose(&mut self.cluster, node, &mut self.counts)?;
@@ -133,6 +140,7 @@ impl User {
             true => step.kinds().into_iter().for_each(|it| self.counts.add(it)),
             false => self.counts.add("step: refused"),
         }
+        self.check_undeleted()?;
         self.data
             .check(&self.cluster, &self.told, &mut self.counts)?;
         self.check_protection()

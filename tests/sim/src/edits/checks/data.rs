@@ -42,10 +42,10 @@ pub struct Expected {
 }
 
 impl Expected {
-    /// Accepts the data of a snapshot in the slots that have got it from a restore.
+    /// Accepts the data of a snapshot or of the bin in the slots that have got it from a restore.
     pub fn restore(&mut self, cluster: &Cluster, saved: &BTreeMap<String, Option<Token>>) {
         self.held.retain(|(_, slot, _), held| {
-            let token = held.mount.source.as_ref().and_then(|name| saved.get(name));
+            let token = saved.get(&held.mount.name(&held.service, *slot));
             let mut own = cluster
                 .containers_of(&held.service)
                 .filter(|own| own.slot == *slot);
@@ -53,6 +53,11 @@ impl Expected {
                 own.all(|own| own.mounts.iter().any(|mount| mount.token == *token))
             })
         });
+    }
+
+    /// Accepts the loss of data that the user has removed by its name.
+    pub fn remove(&mut self, token: Token) {
+        self.written.remove(&token);
     }
 
     /// Gives up the volumes without a name of a lost or drained node. Their slots continue elsewhere, as `doctor` and the plan of

@@ -17,7 +17,7 @@ fn source(mount: &Mount) -> Option<&str> {
 }
 
 /// Returns the mounts of a volume or folder in the configurations of all services.
-fn mounts_of<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Mount> {
+pub fn mounts_of<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Mount> {
     let services = state.services().values();
     let mounts = services.flat_map(|it| &it.spec.template.container.mounts);
     mounts.filter(move |it| source(it) == Some(name))

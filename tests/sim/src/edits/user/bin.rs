@@ -2,7 +2,7 @@
 
 use super::User;
 use crate::edits::checks::mounts_of;
-use crate::edits::cluster::Cluster;
+use crate::edits::cluster::{Cluster, Container};
 use crate::edits::{Checked, fault};
 use api::model::{aside_origin, bin_origin, split_slot, unnamed_slot};
 use api::proto::RestoreVolumeRequest;
@@ -93,14 +93,35 @@ impl User {
     /// Checks that one of the containers with a restored volume has its data, unless a line has said otherwise.
     pub(super) fn check_undeleted(&mut self) -> Checked {
         for (name, token) in &self.undeleted {
-            let mounts = Vec::from_iter(self.cluster.containers.values().flat_map(|own| {
-                own.mounts
-                    .iter()
-                    .filter(|mount| mount.name(&own.service, own.slot) == *name)
+            let mounts = Vec::from_iter(self.cluster.containers.values().filter_map(|own| {
+                let mut mounts = own.mounts.iter();
+                Some((
+                    own,
+                    mounts.find(|mount| mount.name(&own.service, own.slot) == *name)?,
+                ))
             }));
-            if mounts.iter().any(|mount| mount.token == *token) {
+            let is_held_elsewhere = |own: &Container| {
+                let spec = &self.cluster.state.services()[&own.service_id].spec;
+                let of_slot = self
+                    .undeleted
+                    .keys()
+                    .filter(|other| unnamed_slot(other) == unnamed_slot(name));
+                !self.cluster.disks[&own.node]
+                    .tokens()
+                    .any(|own| Some(own) == *token)
+                    && (!spec.template.placement.constraints.is_empty()
+                        || own.mounts.iter().any(|mount| mount.source.is_some())
+                        || of_slot.count() > 1)
+            };
+            if mounts.iter().any(|(_, mount)| mount.token == *token) {
                 self.counts
                     .add("check: a service got its data from the bin");
+            } else if mounts
+                .iter()
+                .any(|(own, mount)| mount.source.is_none() && is_held_elsewhere(own))
+            {
+                self.counts
+                    .add("exception: a restored anonymous volume waited for a replica on its node");
             } else if !mounts.is_empty() && !self.told.says(0, name, &["its tasks go on using"]) {
                 return fault(
                     "services get their data from the bin",

@@ -7,7 +7,7 @@ use crate::lookup;
 use api::convert::id_bytes;
 use api::model::{
     ClusterVolume, Command, CopyId, Node, RestoreStep, Timestamp, VolumeRestore, data_title,
-    is_folder,
+    is_folder, unnamed_slot,
 };
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, Op, State};
@@ -49,7 +49,13 @@ impl Rules for Job {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
         let volumes = || state.volumes().values();
         let held = volumes().filter_map(|it| Some(restores::failed_without_data(it)?.id));
-        let held = BTreeSet::from_iter(held);
+        // The result leads a slot's next task to its restored anonymous volume, however late that task comes.
+        let anonymous = volumes().filter(|volume| unnamed_slot(&volume.name).is_some());
+        let untaken = anonymous.filter_map(|volume| {
+            let last = volume.last_restore.as_ref()?;
+            (last.step == RestoreStep::Done && volume.copy_on(last.to).is_some()).then_some(last.id)
+        });
+        let held = BTreeSet::from_iter(held.chain(untaken));
         // A scheduling pass ends the step `Stopping`, and the wait of a rollback's files.
         let all = volumes().flat_map(|it| &it.last_restore);
         let all = all.filter(|it| !(it.is_filled && it.step == RestoreStep::Filling));

@@ -8,7 +8,8 @@ pub use placement::departure;
 use super::{Protection, Use};
 use crate::volumes::Observed;
 use api::model::{
-    DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Service, data_title, is_folder,
+    DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Service, VolumePolicy, data_title,
+    is_folder,
 };
 use api::state::State;
 use mounts::{deleted_elsewhere, hidden, of_image, of_mount, of_unnamed, unmounted};
@@ -45,6 +46,7 @@ pub fn difference<'a>(
                 .push((name, used));
         }
     }
+    let policies = crate::volumes::policies(before.state);
     let mut found = Vec::new();
     for (name, old) in before
         .data
@@ -99,6 +101,10 @@ pub fn difference<'a>(
                 own.extend(of_image(before, after, (name, old), (former, used)));
             }
         }
+        let ended = borrowed_end(policies.get(name).copied(), old, new);
+        for (_, text, _) in own.iter_mut().filter(|(kind, ..)| *kind == Kind::Replaced) {
+            text.push_str(ended);
+        }
         let writer = old
             .uses
             .iter()
@@ -130,7 +136,6 @@ pub fn difference<'a>(
                 .filter_map(|used| of_replicas(before, name, used)),
         );
     }
-    let policies = crate::volumes::policies(before.state);
     let policy_of = |name: &str| {
         let kept = || Some(&before.state.record::<KeptPolicy>(name)?.content.policy);
         policies.get(name).copied().or_else(kept)
@@ -253,4 +258,27 @@ fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<
         _ => {}
     }
     found
+}
+
+/// Returns a clause for data that its writers leave, if only the policy of another volume has protected it. That protection
+/// may end before the last task does.
+fn borrowed_end(
+    own: Option<&VolumePolicy>,
+    old: &Protection<'_>,
+    new: Option<&Protection<'_>>,
+) -> &'static str {
+    if new.is_some_and(Protection::is_written) {
+        ""
+    } else if old.backup.is_some() && own.is_none_or(|own| own.backup.is_none()) {
+        ", without further backups"
+    } else if old.standby.is_some()
+        && own
+            .and_then(|own| own.standby)
+            .or(new.and_then(|new| new.standby))
+            .is_none()
+    {
+        ", without further standby copies"
+    } else {
+        ""
+    }
 }

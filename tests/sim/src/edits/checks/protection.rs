@@ -137,13 +137,6 @@ impl Expected {
                     }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
                     if !is_paused && !told.says(since, name, kind.ends) {
-                        // A volume without a policy had protection only beside another volume, whose service has left it in a release that is half done.
-                        let is_left = mounts_of(&cluster.state, name).all(|it| it.read_only)
-                            && told.says(since, name, &["stays in", "stays on"]);
-                        if is_left && !is_declared {
-                            counts.add("exception: a volume that was said to be left, without a policy, still had a task");
-                            continue;
-                        }
                         return fault(kind.check, format!("volume {name} is written without it"));
                     }
                     counts.add(kind.counts[0]);

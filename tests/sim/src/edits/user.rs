@@ -286,7 +286,7 @@ impl User {
                 stack: stack.into(),
                 before,
                 is_by_hand,
-                has_left_node: has_said("gets them back only on that node"),
+                said: self.told.lines[self.change_began..].to_vec(),
                 has_deleted: has_said("are deleted"),
             });
         }

@@ -4,6 +4,7 @@
 use super::source;
 use crate::edits::cluster::Cluster;
 use crate::edits::file::{File, MISSING_IMAGE};
+use crate::edits::transcript::names;
 use crate::edits::{Checked, Counts, fault};
 use api::model::{ServiceSpec, StackSpec};
 use api::state::Op;
@@ -90,9 +91,8 @@ pub struct Undoable {
     pub stack: String,
     pub before: Cluster,
     pub is_by_hand: bool,
-    /// The change has warned that a service leaves the node with its data, and how it returns. A rollback doesn't take it away
-    /// from the data that it has written since.
-    pub has_left_node: bool,
+    /// Lines of the change.
+    pub said: Vec<String>,
     /// The change has warned that it deletes volumes without a name. A named volume may still have a copy of their data.
     pub has_deleted: bool,
 }
@@ -133,7 +133,11 @@ impl Undoable {
             {
                 continue;
             }
-            if self.has_left_node && now.is_some_and(|it| it.node != container.node) {
+            // A rollback doesn't take a service away from the data that it has written on another node.
+            let was_warned = self.said.iter().any(|line| {
+                names(line, service) && line.contains("gets them back only on that node")
+            });
+            if was_warned && now.is_some_and(|it| it.node != container.node) {
                 counts.add("exception: after a warning, a rollback left a service on its new node");
                 continue;
             }

@@ -46,7 +46,7 @@ pub fn difference<'a>(
                 .push((name, used));
         }
     }
-    let policies = crate::volumes::policies(before.state);
+    let [policies, next_policies] = [before.state, after.state].map(crate::volumes::policies);
     let mut found = Vec::new();
     for (name, old) in before
         .data
@@ -101,7 +101,7 @@ pub fn difference<'a>(
                 own.extend(of_image(before, after, (name, old), (former, used)));
             }
         }
-        let ended = borrowed_end(policies.get(name).copied(), old, new);
+        let ended = early_end(policy_of(after.state, &next_policies, name), old, new);
         for (_, text, _) in own.iter_mut().filter(|(kind, ..)| *kind == Kind::Replaced) {
             text.push_str(ended);
         }
@@ -136,10 +136,6 @@ pub fn difference<'a>(
                 .filter_map(|used| of_replicas(before, name, used)),
         );
     }
-    let policy_of = |name: &str| {
-        let kept = || Some(&before.state.record::<KeptPolicy>(name)?.content.policy);
-        policies.get(name).copied().or_else(kept)
-    };
     // A policy returns with its volume, and may not suit the new writers.
     for (name, new) in after.data.iter().filter(|(name, it)| {
         it.exists && before.data.get(*name).is_none_or(|old| !old.is_written())
@@ -156,7 +152,7 @@ pub fn difference<'a>(
                 format!("{} gets no more backups: {problem}", data_title(name)),
             ));
         } else if let Some((policy, used)) =
-            policy_of(name).zip(new.uses.iter().find(|it| it.writes))
+            policy_of(before.state, &policies, name).zip(new.uses.iter().find(|it| it.writes))
         {
             let mut old = Protection {
                 backup: policy.backup.as_ref(),
@@ -178,6 +174,16 @@ pub fn difference<'a>(
         });
     }
     found
+}
+
+/// Returns the policy of a volume: one of those in force, or that which is kept for its next writer.
+fn policy_of<'a>(
+    state: &'a State,
+    in_force: &BTreeMap<String, &'a VolumePolicy>,
+    name: &str,
+) -> Option<&'a VolumePolicy> {
+    let kept = || Some(&state.record::<KeptPolicy>(name)?.content.policy);
+    in_force.get(name).copied().or_else(kept)
 }
 
 fn change(kind: Kind, data: &str, used: &Use<'_>, text: String) -> DataChange {
@@ -260,9 +266,9 @@ fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<
     found
 }
 
-/// Returns a clause for data that its writers leave, if only the policy of another volume has protected it. That protection
+/// Returns a clause for data that its writers leave, unless it keeps a policy of its `own`. Any other protection
 /// may end before the last task does.
-fn borrowed_end(
+fn early_end(
     own: Option<&VolumePolicy>,
     old: &Protection<'_>,
     new: Option<&Protection<'_>>,

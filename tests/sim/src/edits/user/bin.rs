@@ -43,7 +43,7 @@ impl User {
 
     pub(super) fn undelete(&mut self, stack: &str) -> Checked<bool> {
         let disks = self.cluster.disks.clone();
-        let all = BTreeSet::from_iter(disks.iter().flat_map(|(node, disk)| {
+        let mut all = BTreeSet::from_iter(disks.iter().flat_map(|(node, disk)| {
             let own = disk.bin.iter().filter(|(name, _)| name.starts_with(stack));
             own.filter_map(move |(name, token)| Some((bin_origin(name)?, (name, node, *token))))
         }));
@@ -60,10 +60,11 @@ impl User {
             let Cluster { state, random, .. } = &mut self.cluster;
             let planned = begin_put_back(state, (&request, origin), &mut || random.id());
             let is_accepted = self.change(planned.map(|(ops, notes)| (ops, notes.wire_text())))?;
-            for (origin, (name, node, token)) in &all {
-                if !self.cluster.disks[node].bin.contains_key(*name) {
-                    self.undeleted.insert((*origin).into(), Some(*token));
-                }
+            let taken = all.extract_if(.., |(_, (name, node, _))| {
+                !self.cluster.disks[*node].bin.contains_key(*name)
+            });
+            for (origin, (.., token)) in taken {
+                self.undeleted.insert(origin.into(), Some(token));
             }
             if is_accepted && !self.undeleted.contains_key(origin) {
                 return fault(

@@ -159,8 +159,10 @@ pub fn difference<'a>(
                 standby: policy.standby,
                 ..Protection::default()
             };
-            // Only a service that is leaving could fail over until now.
-            if before.state.writers_of(name).next().is_none() {
+            // Only a service that is leaving could fail over until now. Separate copies end the standbys themselves.
+            if new.uses.iter().all(|used| used.without_copy == 0)
+                && before.state.writers_of(name).next().is_none()
+            {
                 old.failover_problems.clone_from(&new.failover_problems);
             }
             let effects = of_protection(name, &old, new).into_iter();

@@ -138,7 +138,8 @@ pub fn difference<'a>(
     }
     // A policy returns with its volume, and may not suit the new writers.
     for (name, new) in after.data.iter().filter(|(name, it)| {
-        it.exists && before.data.get(*name).is_none_or(|old| !old.is_written())
+        let mut uses = before.data.get(*name).into_iter().flat_map(|old| &old.uses);
+        it.exists && !uses.any(|used| used.writes && before.state.stays(used.service))
     }) {
         if let Some((problem, used)) = new
             .backup_problem

@@ -222,7 +222,7 @@ fn assess(
             is_final: failure.is_final && state.level() >= LEVEL_0_3,
             ..failure
         }),
-        _ if !is_complete(plan, &progress) => Rollout::Running,
+        _ if !is_complete(plan, &progress, status.started_at) => Rollout::Running,
         _ if status.moves.iter().any(is_unmoved) => {
             Rollout::Stopped("a node no longer accepts the tasks that were to move there".into())
         }
@@ -230,11 +230,28 @@ fn assess(
     }
 }
 
-fn is_complete(plan: &Plan<'_, '_>, progress: &Progress<'_>) -> bool {
+fn is_complete(plan: &Plan<'_, '_>, progress: &Progress<'_>, started_at: Timestamp) -> bool {
     let service = plan.service.service;
     // A task that waits for a node since before the update has nothing to do with it.
     let waits = |request: &TaskRequest<'_>| {
         !request.is_idle && !request.optional && (request.pending.is_none() || request.is_update)
+    };
+    // A slot with data that has lost its old task during the update may only be able to run the revision that worked.
+    let mut mounts = service.spec.template.container.mounts.iter();
+    let has_data = mounts.any(|mount| mount.is_writable_data());
+    let returns = |request: &TaskRequest<'_>| {
+        let mut own = plan
+            .service
+            .tasks
+            .iter()
+            .filter(|view| view.task.slot == request.slot);
+        request.attempt.is_proven
+            && own.any(|view| {
+                let node = view.task.node.and_then(|id| plan.state.nodes().get(&id));
+                node.is_some_and(|node| {
+                    node.status.since.max(view.task.meta.updated_at) > started_at
+                })
+            })
     };
     !plan.update.has_outdated()
         && plan.update.in_progress == 0
@@ -242,6 +259,7 @@ fn is_complete(plan: &Plan<'_, '_>, progress: &Progress<'_>) -> bool {
         // Until then the last revision that worked is needed.
         && (progress.has_worked || service.proven.is_none() || plan.state.desired_tasks(service) == 0)
         && !plan.requests.iter().any(waits)
+        && !(has_data && plan.requests.iter().any(returns))
 }
 
 /// Returns the status of an update that has no failure now.

@@ -88,7 +88,7 @@ impl<'a> Set<'a> {
         policies: &BTreeMap<String, StandbyPolicy>,
         volume: &ClusterVolume,
     ) -> Result<Self, Message> {
-        let home = home(volume)?;
+        let home = home(state, volume)?;
         let mut group = moves::group(state, observed, &volume.name, home);
         if group.services.is_empty() {
             add_former_companions(observed, home, &mut group.volumes);
@@ -140,7 +140,7 @@ impl<'a> Set<'a> {
                     "the plugin {plugin} keeps the files of volume {name}"
                 ));
             }
-            if self::home(volume)? != home {
+            if self::home(state, volume)? != home {
                 return Err(message!("volume {} is on another node", volume.name));
             }
         }
@@ -293,12 +293,20 @@ fn add_former_companions(observed: &Observed<'_>, home: NodeId, names: &mut BTre
 }
 
 /// Returns the only node with the data of a volume.
-fn home(volume: &ClusterVolume) -> Result<NodeId, Message> {
+fn home(state: &State, volume: &ClusterVolume) -> Result<NodeId, Message> {
     let name = &volume.name;
     if is_folder(name) {
         return Err(message!("{name} is a folder, and no named volume"));
     }
-    let mut nodes: BTreeSet<NodeId> = volume.homes().map(|(_, node)| node).collect();
+    // The copy of a removed service's other replica must not keep the remaining one from its standby.
+    let exists = |slot| {
+        state
+            .service_by_name(api::model::split_slot(slot).0)
+            .is_some()
+    };
+    let has_user = volume.homes().any(|(slot, _)| exists(slot));
+    let homes = volume.homes().filter(|(slot, _)| exists(slot) || !has_user);
+    let mut nodes: BTreeSet<NodeId> = homes.map(|(_, node)| node).collect();
     if nodes.is_empty() {
         let copies = volume.copies.iter().filter(|copy| copy.state.holds_data());
         nodes.extend(copies.map(|copy| copy.node));

@@ -61,17 +61,22 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
                     spec.name, seconds_text(lease_ms)
                 ));
             }
+            let users = observed.demand.services(&data.name);
+            let suits = |node: &api::model::Node| {
+                scheduler::meets_constraints(node, service)
+                    && users
+                        .iter()
+                        .all(|user| scheduler::meets_constraints(node, user))
+            };
             if others > 0
-                && nodes()
-                    .filter(|node| scheduler::meets_constraints(node, service))
-                    .count()
-                    < 2
+                && !spec.template.placement.constraints.is_empty()
+                && nodes().filter(|node| suits(node)).count() < 2
             {
                 notes.push(warning!(
-                    "volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}", spec.name
+                    "volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}{}", spec.name,
+                    if users.len() > 1 { " and of its other services" } else { "" }
                 ));
             }
-            let users = observed.demand.services(&data.name);
             let is_separate = !data.is_template && !replicas_share(service, &data, users);
             if is_separate && spec.mode.replicas() > Some(1) {
                 notes.push(warning!("volume {name} gets no standby copy while replicas of service {} have their own copies", spec.name));

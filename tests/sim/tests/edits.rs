@@ -6,7 +6,7 @@ const HISTORIES: u64 = 150;
 /// Seeds of rare histories that have found a fault.
 const RARE: &[u64] = &[
     12407, 12979, 13672, 14774, 16136, 17655, 18750, 19202, 19963, 30131, 30207, 30222, 100_022,
-    100_145, 100_294, 100_438, 100_562, 101_171, 102_589,
+    100_145, 100_294, 100_438, 100_562, 101_171, 102_589, 101_210, 101_801, 102_232, 102_583,
 ];
 /// Steps and checks that these histories must have, so that they can't pass without testing anything.
 const KINDS: &[&str] = &[

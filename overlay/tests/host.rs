@@ -110,6 +110,11 @@ fn a_port_in_use_is_refused_with_its_holder_and_leaves_no_state() {
     // The other port isn't reserved for the failed task.
     drop(inside(&node.ns, || TcpListener::bind("0.0.0.0:8081")).unwrap());
     drop(listener);
+    // A program that the overlay is starting has the listener until its `exec`.
+    eventually("the port is free", || {
+        let listening = run_in(&node.ns, "ss -ltnH sport = :8080");
+        listening.is_empty().then_some(())
+    });
     let _web = node.attach(&web);
     // The task has the port, so other tasks and programs can't use it.
     second.ports = vec![tcp(8080, 80)];

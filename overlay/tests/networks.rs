@@ -361,3 +361,20 @@ fn a_new_view_is_applied() {
         (!text.contains("02:42:0a:00:09:03")).then_some(())
     });
 }
+
+#[test]
+fn a_local_task_is_reachable_at_the_address_that_a_remote_one_had() {
+    let (lab, mut cluster) = (Lab::new(2), Cluster::new());
+    let client = cluster.task("client", 1, 0, "10.0.9.3");
+    lab.set_view(&cluster.view);
+    let client = lab.nodes[0].attach(&client);
+    for node in [1, 0] {
+        let spec = cluster.task("web", node + 1, node, "10.0.9.2");
+        lab.apply(&cluster.view);
+        let web = lab.nodes[usize::from(node)].attach(&spec);
+        web.serve(80, "web");
+        client.get(ip("10.0.9.2"), 80).unwrap();
+        lab.nodes[usize::from(node)].detach(&spec);
+        cluster.remove(&spec);
+    }
+}

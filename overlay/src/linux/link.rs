@@ -366,6 +366,13 @@ pub async fn set_fdb(
         NeighbourAttribute::LinkLayerAddress(mac.to_vec()),
         NeighbourAttribute::Destination(NeighbourAddress::Inet(node)),
     ];
+    // The bridge has learned the address too, and would keep it from a local task for five minutes.
+    if name == VXLAN {
+        let mut learned = message.clone();
+        learned.header.flags = NeighbourFlags::Controller;
+        learned.attributes.truncate(1);
+        delete_neighbour(rtnl, "deleting a learned entry", learned).await?;
+    }
     delete_neighbour(rtnl, "deleting a forwarding entry", message).await
 }
 

@@ -2,7 +2,7 @@
 
 use crate::lookup;
 use api::message;
-use api::model::{Message, Protocol, Service};
+use api::model::{Message, Protocol, Service, ServiceSpec};
 use api::state::State;
 use scheduler::meets_constraints;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,24 +29,30 @@ pub(crate) fn purpose(state: &State, (protocol, number): Port) -> Option<&'stati
     }
 }
 
+/// Returns the specs whose ports a service keeps from other stacks: also the earlier one, until its update has worked.
+pub(crate) fn holding_specs(service: &Service) -> impl Iterator<Item = &ServiceSpec> {
+    let earlier = service
+        .previous
+        .as_deref()
+        .filter(|_| service.proven.is_some());
+    std::iter::once(&service.spec).chain(earlier)
+}
+
 /// Returns the ports of a service, each with true if it has `mode: host`.
-fn published(service: &Service) -> impl Iterator<Item = (Port, bool)> {
-    let of_tasks = service
-        .spec
+fn published(spec: &ServiceSpec) -> impl Iterator<Item = (Port, bool)> {
+    let of_tasks = spec
         .ports
         .iter()
         .map(|port| ((port.protocol, port.published), true));
     of_tasks.chain(
-        service
-            .spec
-            .ingress_ports
+        spec.ingress_ports
             .iter()
             .map(|port| ((port.protocol, port.published), false)),
     )
 }
 
 fn conflicts<'a>(state: &'a State, service: &Service) -> BTreeSet<(Port, Owner<'a>)> {
-    let own: BTreeMap<_, _> = published(service).collect();
+    let own: BTreeMap<_, _> = published(&service.spec).collect();
     let of_cluster = |port: &Port| Some((*port, Owner::Cluster(purpose(state, *port)?)));
     let mut found: BTreeSet<_> = own.keys().filter_map(of_cluster).collect();
     for other in lookup::services(state).filter(|other| other.id != service.id) {
@@ -58,7 +64,12 @@ fn conflicts<'a>(state: &'a State, service: &Service) -> BTreeSet<(Port, Owner<'
                     .values()
                     .any(|node| meets_constraints(node, service) && meets_constraints(node, other))
         };
-        for (port, is_host) in published(other) {
+        let specs = if other.spec.stack == service.spec.stack {
+            1
+        } else {
+            usize::MAX
+        };
+        for (port, is_host) in holding_specs(other).take(specs).flat_map(published) {
             if own
                 .get(&port)
                 .is_some_and(|is_own_host| !(*is_own_host && is_host && may_share()))
@@ -72,7 +83,7 @@ fn conflicts<'a>(state: &'a State, service: &Service) -> BTreeSet<(Port, Owner<'
 
 /// Returns the first conflict of a service's ports that it didn't have before.
 pub(super) fn problem(before: &State, after: &State, service: &Service) -> Option<Message> {
-    published(service).next()?;
+    published(&service.spec).next()?;
     let name = &service.spec.name;
     let old = before
         .service_by_name(name)

@@ -73,6 +73,16 @@ fn stacks_share_a_port_only_on_different_nodes() {
 }
 
 #[test]
+fn a_port_is_free_only_after_the_update_that_drops_it_has_worked() {
+    let mut state = two_nodes();
+    deploy(&mut state, &web_stack("blog", HOST_PORT, ""), "");
+    let service = state.service_by_name("blog_web").unwrap().id;
+    crate::testing::running(&mut state, 1, service.0, 1, 1);
+    deploy(&mut state, &web_stack("blog", "init: true", ""), "");
+    assert_refused(&state, &web_stack("shop", HOST_PORT, ""), "blog_web");
+}
+
+#[test]
 fn stacks_share_a_volume_only_by_its_full_name() {
     let pair = [("shop", "staging_data"), ("shop_staging", "data")];
     let external = "external: true, name: shop_staging_data";

@@ -3,6 +3,7 @@
 //! One commit can move these between two stacks, whose runs end in any order.
 
 use crate::lookup;
+use crate::shared_names::ports::holding_specs;
 use api::model::{ServiceSpec, StackSource, StackSpec};
 use api::state::State;
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ fn held(state: &State, stack: &str, is_selected: impl Fn(&str) -> bool) -> [BTre
         is_selected(&route.host) && service.is_none_or(|service| is_other(&&service.spec))
     });
     let others = lookup::services(state)
-        .map(|service| &service.spec)
+        .flat_map(|service| holding_specs(service))
         .filter(is_other);
     [
         routes.map(|(route, _)| route.url()).collect(),
@@ -34,9 +35,13 @@ fn held(state: &State, stack: &str, is_selected: impl Fn(&str) -> bool) -> [BTre
 pub(crate) fn awaited(state: &State, stack: &StackSpec) -> Vec<String> {
     let specs = || stack.services.values().map(|service| &service.spec);
     let is_wanted = |host: &str| {
-        specs()
-            .flat_map(|spec| &spec.routes)
-            .any(|route| route.host == host)
+        specs().flat_map(|spec| &spec.routes).any(|route| {
+            route.host == host
+                || route
+                    .host
+                    .split_once('.')
+                    .is_some_and(|(_, domain)| host.strip_prefix("*.") == Some(domain))
+        })
     };
     let [routes, taken] = held(state, &stack.name, is_wanted);
     let ports = specs().flat_map(ports).filter(|port| taken.contains(port));

@@ -706,6 +706,14 @@ mod tests {
                 Some("service:wiki_db"),
             ),
             ("networks: {edge: {aliases: [db]}}", Some("service:wiki_db")),
+            (
+                "networks: {edge: {aliases: [rows]}}",
+                Some("service:wiki_db"),
+            ),
+            (
+                "networks: [edge], hostname: pages",
+                Some("service:wiki_web"),
+            ),
         ] {
             let (mut state, shop) = (
                 two_nodes(),
@@ -717,7 +725,10 @@ mod tests {
             );
             deploy(
                 &mut state,
-                &stack("wiki", "services: {web: {image: app}, db: {image: app}}"),
+                &stack(
+                    "wiki",
+                    "services: {web: {image: app, container_name: pages}, db: {image: app, hostname: rows}}",
+                ),
                 "",
             );
             deploy(&mut state, &web_stack("shop", "", ""), "a");

@@ -88,6 +88,9 @@ impl Check<'_> {
             let taken = others.iter().find(|other| {
                 other.name.eq_ignore_ascii_case(name)
                     || (is_attached(other) && is_called(other, name) && !is_called(spec, name))
+                    || (!name.contains("{{")
+                        && !is_called(other, name)
+                        && names_on(other, network.id).any(|had| had.eq_ignore_ascii_case(name)))
             });
             let mut literals = name.split("{{").filter_map(|part| part.rsplit("}}").next());
             if let Some(other) = taken {

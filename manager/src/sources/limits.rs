@@ -322,7 +322,15 @@ impl Check<'_> {
         // The reverse: the stack `shop` has left `shop_old_data`, and this one is `shop_old`.
         let is_inherited = users(self.state, name).next().is_some()
             && !users(self.state, name).any(|user| has_prefix(user, &self.stack.name));
-        let is_own = self.has_own_prefix(name)
+        // A later stack whose name also fits the volume's doesn't take it from the only stack that declares it.
+        let declaring = self
+            .state
+            .stacks()
+            .values()
+            .filter(|stack| stack.volumes.iter().any(|own| own == name));
+        let is_declared = has_prefix(name, &self.stack.name)
+            && declaring.map(|stack| &stack.name).eq([&self.stack.name]);
+        let is_own = (is_declared || self.has_own_prefix(name))
             && (is_known
                 || !(is_inherited
                     || foreign.any(may_be)

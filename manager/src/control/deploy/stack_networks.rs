@@ -67,9 +67,22 @@ impl Plan {
         }
         let later = match later_setting(&there.spec, wanted) {
             Some(setting) => {
+                let is_shared = self.state.services().values().any(|other| {
+                    other.spec.stack != wanted.stack
+                        && other
+                            .spec
+                            .template
+                            .networks
+                            .iter()
+                            .any(|on| on.network == there.id)
+                });
+                let rest = match is_shared {
+                    true => "because other stacks use the network".to_owned(),
+                    false => format!("or give the network another name, such as `name: {name}2`"),
+                };
                 self.skipped.push(message!(
                     "network {name} can't be changed after its creation ({setting})";
-                    "undo that change, or give the network another name, such as `name: {name}2`"
+                    "undo that change, {rest}"
                 ));
                 " (other ip_range, reserved addresses, mtu or IPv6: they apply once the stack is removed and deployed again)"
             }

@@ -43,7 +43,7 @@ fn text(done: &RecoverDone) -> Result<String> {
     );
     if done.created_at > 0 {
         text.push_str(&format!(
-            "Its state is that of {}. Later changes are lost.\n",
+            "Its state is that of {}. Later changes are lost, also those of settings such as the encryption between nodes.\n",
             time::format_timestamp(done.created_at)
         ));
     }

@@ -47,8 +47,7 @@ pub fn unfinished_switch(state: &State) -> Option<Finding> {
         message!(
             "traffic between nodes is still {}, because test packets on {port}/udp don't reach {}",
             if is_on { "encrypted" } else { "not encrypted" }, few(&unreached);
-            "open {port}/udp between all nodes, in their firewalls and in those of the provider";
-            "if it is open, see {command}" => doctor()
+            "open {port}/udp between all nodes, in their firewalls and in those of the provider"
         )
     };
     Some(Subject::cluster().finding_of(

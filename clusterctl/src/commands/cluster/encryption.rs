@@ -64,7 +64,8 @@ pub async fn switch(client: &Client, wanted: bool) -> Result<()> {
             }
             Some(reason) if asked > end => {
                 let reason = Finding::try_from(reason)?.message();
-                if has_moved {
+                // An earlier choice stays.
+                if has_moved || before.spec.is_some_and(|spec| spec.encrypt == Some(wanted)) {
                     bail!(reason);
                 }
                 choose(client, !wanted).await?;

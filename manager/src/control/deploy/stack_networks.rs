@@ -58,24 +58,28 @@ impl Plan {
             self.problems.push(message!("network {name} exists already and {owner}: declare it `external: true`, or use another name"));
             return None;
         }
+        let is_shared = self.state.services().values().any(|other| {
+            other.spec.stack != wanted.stack
+                && other
+                    .spec
+                    .template
+                    .networks
+                    .iter()
+                    .any(|on| on.network == there.id)
+        });
         let changed = difference(&there.spec, wanted);
         if let Some(changed) = changed {
+            let cure = match is_shared {
+                true => "undo that change, because other stacks use the network",
+                false => "remove the stack first, or use another name",
+            };
             self.problems.push(message!(
-                "network {name} can't be changed after its creation ({changed}): remove the stack first, or use another name"
+                "network {name} can't be changed after its creation ({changed}): {cure}"
             ));
             return None;
         }
         let later = match later_setting(&there.spec, wanted) {
             Some(setting) => {
-                let is_shared = self.state.services().values().any(|other| {
-                    other.spec.stack != wanted.stack
-                        && other
-                            .spec
-                            .template
-                            .networks
-                            .iter()
-                            .any(|on| on.network == there.id)
-                });
                 let rest = match is_shared {
                     true => "because other stacks use the network".to_owned(),
                     false => format!("or give the network another name, such as `name: {name}2`"),

@@ -3,6 +3,7 @@
 //! Only new conflicts count, so one that an earlier version has admitted blocks nothing. These rules are no part of
 //! [`State::apply`], because managers of all versions must accept the same transactions.
 
+mod aliases;
 pub(crate) mod hosts;
 pub(crate) mod ports;
 #[cfg(test)]
@@ -27,18 +28,23 @@ pub(crate) fn judge(before: &State, ops: &[Op], at: Timestamp) -> Result<Vec<Mes
             _ => None,
         })
         .collect();
+    let mut warnings = Vec::from_iter(
+        specs
+            .iter()
+            .filter_map(|spec| aliases::warning(before, spec)),
+    );
     specs.retain(|spec| {
         spec.published().next().is_some()
             || !spec.routes.is_empty()
             || volumes::mounted(spec).next().is_some()
     });
     if specs.is_empty() {
-        return Ok(Vec::new());
+        return Ok(warnings);
     }
     let (mut after, ops) = (before.clone(), ops.to_vec());
     after.apply(before.revision() + 1, Transaction { at, ops })?;
 
-    let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
     let names: BTreeSet<_> = specs.iter().map(|spec| &spec.name).collect();
     for service in names
         .into_iter()

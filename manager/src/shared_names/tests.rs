@@ -158,3 +158,19 @@ fn a_deploy_warns_of_a_commit_that_came_first_to_its_host() {
         assert_eq!(judged(&state, &bank).unwrap().len(), warnings);
     }
 }
+
+#[test]
+fn a_deploy_warns_once_of_an_alias_that_another_stack_has() {
+    let mut state = two_nodes();
+    deploy(&mut state, &web_stack("blog", "", ""), "");
+    let edge = "networks: {edge: {external: true, name: blog_default}}";
+    for (alias, warnings) in [("store", 0), ("blog_web", 1), ("blog_web, more", 0)] {
+        let shop = web_stack(
+            "shop",
+            &format!("networks: {{edge: {{aliases: [{alias}]}}}}"),
+            edge,
+        );
+        assert_eq!(judged(&state, &shop).unwrap().len(), warnings, "{alias}");
+        deploy(&mut state, &shop, "");
+    }
+}

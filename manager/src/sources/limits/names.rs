@@ -99,6 +99,17 @@ impl Check<'_> {
                     network.spec.name
                 );
                 self.require_exactly(text, format!("service:{}", other.name));
+            } else if network
+                .containers
+                .iter()
+                .flat_map(|container| &container.names)
+                .any(|had| had.eq_ignore_ascii_case(name))
+            {
+                let text = format!(
+                    "not the name {name} on network {} (a container has it)",
+                    network.spec.name
+                );
+                self.require_exactly(text, format!("alias:{}", name.to_ascii_lowercase()));
             } else if literals.any(|part| part.contains('.')) {
                 let host = name.to_ascii_lowercase();
                 match self.source.settings.allows("host", &host) {

@@ -26,7 +26,7 @@ const ADDRESSES_AT: usize = 12;
 #[derive(Debug, Default)]
 pub struct Counts {
     pub all: u64,
-    /// Those that contain one of the texts.
+    /// Number of packets that contain one of the texts.
     pub marked: u64,
 }
 

@@ -318,6 +318,7 @@ fn retention(
             yearly: keep.yearly,
         },
         protect,
+        pins: Vec::new(),
         time_zone: request.time_zone.clone(),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
         prune: new.is_none_or(|new| day(previous) != day(new)),

@@ -173,6 +173,7 @@ pub(super) async fn save(
                 ..Keep::default()
             },
             protect: vec![snapshot.id.clone()],
+            pins: Vec::new(),
             time_zone: String::new(),
             prune: content.prune,
         };
@@ -438,6 +439,7 @@ mod tests {
             tags: Vec::new(),
             metadata: [].into(),
             sizes: [].into(),
+            logs: [].into(),
             files: 0,
             bytes: 0,
             bytes_added: 0,

@@ -115,6 +115,7 @@ mod tests {
             bytes: 0,
             bytes_added: 0,
             sizes: [].into(),
+            logs: [].into(),
         };
         times.into_iter().enumerate().map(snapshot).collect()
     }

@@ -7,6 +7,7 @@
 //! rustic_core saves files and prunes. This crate adds what it lacks: the storage, restic's locks,
 //! the handling of lost data, and a restore that treats the repository as untrusted.
 
+pub mod archive;
 mod backend;
 mod child;
 mod cipher;
@@ -18,6 +19,7 @@ mod nodes;
 mod operations;
 mod parallel;
 mod parent;
+pub mod postgres;
 pub mod relay;
 mod request;
 mod store;

@@ -28,7 +28,13 @@ const CALL_BYTES_MAX: u64 = 4 << 10;
 /// Time without a byte after which the other machine counts as lost.
 const SILENCE_MAX: Duration = Duration::from_mins(5);
 /// Folders whose files the other side may change. It can only read `config` and `keys`.
-const WRITABLE: [&str; 4] = ["data", "index", "locks", "snapshots"];
+const WRITABLE: [&str; 5] = [
+    "data",
+    "index",
+    "locks",
+    "snapshots",
+    crate::archive::FOLDER,
+];
 
 #[derive(Serialize, Deserialize)]
 enum Call {

@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::{Pin, Reach, Span};
+
 /// Text that `Debug` doesn't show.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub String);
@@ -92,6 +94,10 @@ operations! {
     Forget -> Forgotten,
     Prune -> Pruned,
     Check -> Checked,
+    Ship -> Span,
+    LastPiece -> Option<Span>,
+    Fold -> (),
+    FetchLog -> FetchedLog,
 }
 
 /// Opens the repository, which proves location, keys and passphrase.
@@ -181,6 +187,8 @@ pub struct Snapshot {
     pub bytes_added: u64,
     /// By path. Empty in a snapshot with several paths from restic or an earlier release.
     pub sizes: BTreeMap<String, Size>,
+    /// By the path of each base. Only [`List`] sets it.
+    pub logs: BTreeMap<String, Reach>,
 }
 
 /// Key in the metadata of a number that grows with each backup of a series. It orders them, whatever their times are.
@@ -246,6 +254,8 @@ pub struct Forget {
     pub keep: Keep,
     /// IDs of snapshots that stay in any case.
     pub protect: Vec<String>,
+    /// The archives of the series keep their windows and these times, each with its base. The rest of their log is removed.
+    pub pins: Vec<Pin>,
     /// Time zone of the hours and days in `keep`. Empty for UTC.
     pub time_zone: String,
     /// Also deletes unused data, unless the repository stays in use for a minute.
@@ -289,6 +299,45 @@ pub struct Pruned {
     pub bytes_after: u64,
 }
 
+/// Uploads a range of a database's log as pieces, and returns the last one. It needs [`Access::key`] and no lock, and sends one
+/// request for each piece.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Ship {
+    /// The data folder.
+    pub folder: PathBuf,
+    pub span: Span,
+}
+
+/// Returns the piece after which an archive continues.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct LastPiece {
+    pub archive: String,
+}
+
+/// Replaces the pieces of a volume's archives with snapshots. The last piece of each stays, too.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Fold {
+    pub cluster: String,
+    pub path: String,
+}
+
+/// Adds the log up to the last commit before a time to a restored base.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FetchLog {
+    /// The restore of the base, with the full id.
+    pub restored: Restore,
+    /// Milliseconds since the epoch.
+    pub until: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FetchedLog {
+    /// A replay is exact if it ends at one of these positions.
+    Exact(std::ops::Range<u64>),
+    /// The log is missing or damaged after this position and time.
+    Ends { position: u64, at: i64 },
+}
+
 /// Checks that all snapshots are complete.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Check {
@@ -319,6 +368,7 @@ pub enum Phase {
     WaitingForLock,
     Saving,
     Restoring,
+    FetchingLog,
     Pruning,
     Checking,
 }
@@ -330,6 +380,7 @@ impl fmt::Display for Phase {
             Self::WaitingForLock => "waiting for a lock of the repository",
             Self::Saving => "saving",
             Self::Restoring => "restoring",
+            Self::FetchingLog => "downloading the database's log",
             Self::Pruning => "deleting unused data",
             Self::Checking => "checking",
         })

@@ -27,6 +27,14 @@ pub fn begin(phase: Phase) {
     };
 }
 
+pub fn show(phase: Phase, bytes: u64, bytes_total: u64) {
+    *shared() = Progress {
+        phase,
+        bytes,
+        bytes_total,
+    };
+}
+
 pub fn set_total(bytes: u64) {
     shared().bytes_total = bytes;
 }

@@ -30,7 +30,10 @@ pub(super) fn check(session: &Session, request: &Check) -> Result<Checked> {
     };
     let found = examine(session, verify)?;
     let damage = found.index.damage.iter();
-    let files: Vec<_> = damage.map(|file| path_of(file.kind, &file.id)).collect();
+    let mut files: Vec<_> = damage.map(|file| path_of(file.kind, &file.id)).collect();
+    if request.read_data {
+        files.extend(super::archive::damaged_pieces(session)?);
+    }
     let short = |id: &SnapshotId| id.to_hex()[..8].to_owned();
     let ids: Vec<_> = found.damaged.iter().map(short).collect();
     if files.is_empty() && ids.is_empty() {

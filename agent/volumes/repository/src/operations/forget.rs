@@ -30,6 +30,8 @@ pub(super) fn forget(session: &Session, request: &Forget) -> Result<Forgotten> {
     let mut removed: Vec<_> = (keep::expired(&series.snapshots, request.keep, &zone).into_iter())
         .map(|snapshot| snapshot.id.clone())
         .collect();
+    let bases = super::archive::expire(session, &series.snapshots, request)?;
+    removed.retain(|id| !bases.contains(id));
     let mut held: Vec<_> = series.held.into_iter().collect();
     held.retain(|(_, id)| removed.contains(id));
     removed.retain(|id| !request.protect.contains(id) && !held.iter().any(|(_, held)| held == id));

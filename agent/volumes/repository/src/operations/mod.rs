@@ -1,5 +1,6 @@
 //! The operations, as the child process performs them.
 
+mod archive;
 mod backup;
 mod blobs;
 mod check;
@@ -70,6 +71,11 @@ pub fn perform(
     store: Arc<dyn Store>,
     locks: Arc<Locks>,
 ) -> Result<Value> {
+    if let AnyOperation::Ship(ship) = &request.operation {
+        let key = open::decode_key(&request.access.key)
+            .ok_or_else(|| ErrorKind::Invalid.error("an upload of pieces needs the key"))?;
+        return json(archive::ship(&*store, &Cipher::new(&key), ship)?);
+    }
     let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));
     let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
     let (repository, opened) = open::open(&request.access, create, &store, &backend)?;
@@ -91,6 +97,10 @@ pub fn perform(
         AnyOperation::Check(check) => json(check::check(&session, &check)?),
         AnyOperation::ReadFile(read) => json(restore::read_file(&session, &read)?),
         AnyOperation::Prune(prune) => json(prune::prune(&session, &prune)?),
+        AnyOperation::Ship(_) => unreachable!("it needs no session"),
+        AnyOperation::LastPiece(last) => json(archive::last_piece(&session, &last.archive)?),
+        AnyOperation::Fold(fold) => archive::fold(&session, &fold).and_then(json),
+        AnyOperation::FetchLog(fetch) => json(archive::fetch(&session, &fetch)?),
     }?;
     locks.release();
     Ok(output)

@@ -91,7 +91,7 @@ pub fn with_key(backend: &Arc<Backend>, key: MasterKey) -> Result<Repository<Ope
     Ok(closed(backend)?.open(&Credentials::Masterkey(key))?)
 }
 
-fn decode_key(text: &Secret) -> Option<MasterKey> {
+pub(super) fn decode_key(text: &Secret) -> Option<MasterKey> {
     let key: MasterKey = serde_json::from_str(&text.0).ok()?;
     ([&key.encrypt, &key.mac.k, &key.mac.r].map(Vec::len) == [32, 16, 16]).then_some(key)
 }

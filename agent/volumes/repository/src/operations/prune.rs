@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::index::{self, Verify};
-use super::{Session, blobs, check, snapshots};
+use super::{Session, archive, blobs, check, snapshots};
 use crate::backend::path_of;
 use crate::child::{failure, progress};
 use crate::error::{Result, damaged, lost};
@@ -61,6 +61,7 @@ pub(super) fn lock(session: &Session) -> Result<()> {
 
 /// Runs one round, which rewrites no more than the storage has room for.
 pub(super) fn delete_unused(session: &Session) -> Result<()> {
+    archive::remove_orphans(session)?;
     let repack_bytes = (make_room(session)? / 4 * 3).min(REPACK_BYTES_MAX);
     let mut options = PruneOptions::default();
     // Without locks, rustic_core only marks packs, in a way that restic doesn't read.
@@ -102,6 +103,9 @@ fn make_room(session: &Session) -> Result<u64> {
 
 /// After a failure of the storage, the backend refuses all removals.
 fn remove_damaged(session: &Session) -> Result<Vec<SnapshotId>> {
+    for path in archive::damaged_pieces(session)? {
+        session.store.remove(&path)?;
+    }
     make_room(session)?;
     // The first repair finds the packs of lost index files, and the second one verifies them too.
     repair(session, Verify::Doubles)?;

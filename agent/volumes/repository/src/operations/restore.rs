@@ -116,14 +116,26 @@ pub(super) fn read_file(session: &Session, request: &ReadFile) -> Result<Restore
         ErrorKind::Files.error(format!("can't write {path} to {target:?}: {error}"))
     };
     let mut output = File::options().write(true).open(target).map_err(failed)?;
-    let (snapshot, index, file) = find(session, &request.snapshot, path, "file", Node::is_file)?;
+    stream_file(session, &request.snapshot, path, |data| {
+        output.write_all(data).map_err(failed)
+    })
+}
+
+/// Passes the verified content of a file to `write`.
+pub(super) fn stream_file(
+    session: &Session,
+    snapshot: &str,
+    path: &str,
+    mut write: impl FnMut(&[u8]) -> Result<()>,
+) -> Result<Restored> {
+    let (snapshot, index, file) = find(session, snapshot, path, "file", Node::is_file)?;
     progress::set_total(file.meta.size);
     let mut bytes = 0;
     read(session, &index, &file, |step| {
         if let Step::Append(data) = step {
-            output.write_all(data).map_err(failed)?;
             bytes += data.len() as u64;
             progress::advance(data.len() as u64);
+            write(data)?;
         }
         Ok(())
     })?;

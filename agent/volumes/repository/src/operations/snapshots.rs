@@ -25,11 +25,19 @@ pub(super) fn list(session: &Session, filter: &List) -> Result<Vec<Snapshot>> {
             && (filter.group.iter()).all(|group| snapshot.group == *group)
             && (filter.path.iter()).all(|path| snapshot.paths.contains(path))
     };
-    let mut snapshots = Vec::new();
-    for file in read_all(session)?.into_iter().filter_map(|(_, file)| file) {
-        snapshots.extend(Some(describe(&file)).filter(matches));
+    let catalog = super::archive::catalog(session)?;
+    let mut snapshots = Vec::from_iter(
+        catalog
+            .snapshots
+            .iter()
+            .filter(|snapshot| matches(snapshot))
+            .cloned(),
+    );
+    for snapshot in &mut snapshots {
+        let reach =
+            |path: &String| Some((path.clone(), catalog.reach(snapshot, &snapshot.base(path)?)));
+        snapshot.logs = snapshot.paths.iter().filter_map(reach).collect();
     }
-    snapshots.sort_by(|a, b| (a.time, &a.id).cmp(&(b.time, &b.id)));
     Ok(snapshots)
 }
 
@@ -141,5 +149,6 @@ pub fn describe(file: &SnapshotFile) -> Snapshot {
         bytes,
         bytes_added: summary.data_added_packed,
         sizes,
+        logs: BTreeMap::new(),
     }
 }

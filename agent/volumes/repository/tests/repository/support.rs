@@ -187,6 +187,7 @@ pub fn forget(keep: Keep) -> Forget {
         group: "shop_db".into(),
         keep,
         protect: Vec::new(),
+        pins: Vec::new(),
         time_zone: String::new(),
         prune: true,
     }

@@ -1,0 +1,152 @@
+//! Writes an archive's log into a restored base, up to the last commit before a time.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+use super::{AT_ONCE, catalog, read_or_remove};
+use crate::archive::{Span, run};
+use crate::child::progress;
+use crate::error::{Error, ErrorKind, Result, files};
+use crate::operations::{Session, restore, snapshots};
+use crate::parallel;
+use crate::postgres::{Commits, DataFolder, Log};
+use crate::request::{FetchLog, FetchedLog, Phase};
+
+/// With `synchronous_commit = off`, a commit reaches the log up to 600 ms after its time.
+const FLUSH_DELAY_MS: i64 = 1_000;
+const COPY_BYTES: u64 = 1 << 20;
+
+struct Writer<'a> {
+    folder: &'a DataFolder,
+    log: Log<'a>,
+    commits: Commits,
+    /// The bytes after the last commit. They enter the log only with a further one.
+    uncommitted: File,
+    /// All commits up to this time are written.
+    covered: i64,
+    /// Positions of the download, for its progress.
+    start: u64,
+    end: u64,
+}
+
+/// Ends the reading of spans.
+fn end_of_log() -> Error {
+    ErrorKind::NotFound.error("the log ends")
+}
+
+pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Result<FetchedLog> {
+    let FetchLog { restored, until } = request;
+    let snapshot = snapshots::describe(&snapshots::find(session, &restored.snapshot)?);
+    let base = snapshot
+        .base(&restored.path)
+        .ok_or_else(|| ErrorKind::NotFound.error("no archived log follows the snapshot"))?;
+    let folder = DataFolder::open(&restored.target, &base.folder).map_err(files)?;
+    let log = folder.log().map_err(files)?;
+    let mut writer = Writer {
+        commits: Commits::new(base.position, log.segment_bytes, *until),
+        uncommitted: tempfile::tempfile_in(folder.path()).map_err(files)?,
+        covered: snapshot.at(),
+        start: base.position,
+        end: base.position,
+        folder: &folder,
+        log,
+    };
+    // A fold may replace pieces meanwhile.
+    for _ in 0..3 {
+        let catalog = catalog(session)?;
+        let mut spans = run(catalog.spans_of(&base.archive), writer.commits.position);
+        let last = spans
+            .iter()
+            .position(|span| span.until >= until.saturating_add(FLUSH_DELAY_MS));
+        spans.truncate(last.map_or(usize::MAX, |last| last + 1));
+        writer.end = spans.last().map_or(writer.end, |span| span.end);
+        match writer.read(session, &spans) {
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Damaged) => {}
+            Err(error) if error.kind == ErrorKind::Invalid => break,
+            result => result?,
+        }
+        if writer.commits.later.is_some() || writer.covered >= *until {
+            return Ok(FetchedLog::Exact(
+                writer.commits.cut..writer.commits.later.unwrap_or(u64::MAX),
+            ));
+        }
+    }
+    Ok(FetchedLog::Ends {
+        position: writer.commits.position,
+        at: writer.covered.max(writer.commits.last_at - 1),
+    })
+}
+
+impl Writer<'_> {
+    fn read(&mut self, session: &Session, spans: &[&Span]) -> Result<()> {
+        let download = |span: &&Span| {
+            span.fold
+                .as_ref()
+                .map_or_else(|| read_or_remove(session, span), |_| Ok(None))
+        };
+        for batch in spans.chunks(AT_ONCE) {
+            for (span, piece) in batch.iter().zip(parallel::map(batch, AT_ONCE, download)?) {
+                let mut position = span.start;
+                match (&span.fold, piece) {
+                    (Some(id), _) => {
+                        restore::stream_file(session, id, &span.fold_path(), |bytes| {
+                            self.add(&mut position, bytes)
+                        })
+                        .map(drop)?
+                    }
+                    (None, Some(bytes)) => self.add(&mut position, &bytes)?,
+                    (None, None) if span.end == self.commits.position => continue,
+                    (None, None) => {}
+                }
+                if position != span.end {
+                    return Err(end_of_log());
+                }
+                self.covered = self.covered.max(span.until);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the bytes at a position, and advances it. The first ones may be known already.
+    fn add(&mut self, position: &mut u64, bytes: &[u8]) -> Result<()> {
+        let (start, former_cut) = (self.commits.position, self.commits.cut);
+        let new = bytes
+            .get((start - *position) as usize..)
+            .unwrap_or_default();
+        *position += bytes.len() as u64;
+        if volume_data::spare_bytes(&self.folder.path()).map_err(files)?
+            < new.len() as u64 + (start - former_cut)
+        {
+            return Err(ErrorKind::NoSpace.error(format!(
+                "the database's log since the snapshot needs {} MiB, which the disk lacks: free space there, or restore on another node with --node",
+                (self.end - self.start).div_ceil(1 << 20)
+            )));
+        }
+        if !self.commits.read(new) {
+            return Err(ErrorKind::Invalid.error("the log is invalid"));
+        }
+        self.store(former_cut, start, new).map_err(files)?;
+        progress::show(
+            Phase::FetchingLog,
+            self.commits.position - self.start,
+            self.end - self.start,
+        );
+        self.commits.later.map_or(Ok(()), |_| Err(end_of_log()))
+    }
+
+    fn store(&self, former_cut: u64, start: u64, new: &[u8]) -> io::Result<()> {
+        if self.commits.cut == former_cut {
+            return self.uncommitted.write_all_at(new, start - former_cut);
+        }
+        for position in (former_cut..start).step_by(COPY_BYTES as usize) {
+            let mut bytes = vec![0; COPY_BYTES.min(start - position) as usize];
+            self.uncommitted
+                .read_exact_at(&mut bytes, position - former_cut)?;
+            self.log.write(position, &bytes)?;
+        }
+        let (committed, rest) = new.split_at((self.commits.cut - start) as usize);
+        self.log.write(start, committed)?;
+        self.uncommitted.write_all_at(rest, 0)
+    }
+}

@@ -22,8 +22,8 @@ use tonic::Status;
 
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Returns the path by which the repository's process opens a pipe of this process.
-fn path_of(pipe: &impl AsRawFd) -> io::Result<PathBuf> {
+/// Returns the path by which the repository's process opens a descriptor of this process.
+pub(super) fn path_of(pipe: &impl AsRawFd) -> io::Result<PathBuf> {
     let own = fs::canonicalize("/proc/self")?;
     Ok(own.join(format!("fd/{}", pipe.as_raw_fd())))
 }

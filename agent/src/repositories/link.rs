@@ -76,6 +76,15 @@ impl Link {
         }
     }
 
+    /// Replaces the passphrase with the repository's key, which needs no slow derivation.
+    pub async fn with_key(mut self) -> Result<Self, Status> {
+        if self.access.key.0.is_empty() {
+            self.access.key = self.ask(repository::Open { create: false }).await?.key;
+        }
+        self.access.passphrase = Secret::default();
+        Ok(self)
+    }
+
     /// Runs a short operation.
     pub async fn ask<O: Operation>(&self, operation: O) -> Result<O::Output, Status> {
         let mut request = Request::new(self.access.clone(), operation);

@@ -2,11 +2,12 @@
 //!
 //! - `link` runs operations in the repository's process, and `loans` lets it reach the folder of another node.
 //! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
-//! - `dump` saves and reads the output of a command.
+//! - `dump` saves and reads the output of a command, and `archive` the log of a database.
 //! - `state` saves and reads the snapshots of the cluster's state.
 //!
-//! Invariant: the node has a repository's secrets in memory only, and only during a call.
+//! Invariant: the node has a repository's secrets in memory only, and only during a call or while it archives a log there.
 
+mod archive;
 mod dump;
 mod link;
 mod loans;
@@ -21,11 +22,13 @@ use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use api::proto::repositories_server::Repositories;
 use api::proto::{
-    CheckRequest, CheckedRepository, DataChunk, Done, FillRequest, FolderFingerprint, FolderLoan,
-    OpenRequest, OpenedRepository, PruneRequest, PrunedRepository, ReadDumpRequest,
-    RepositoryAccess, RepositoryFolder, RepositoryReport, SaveRequest, SaveStateInput, Snapshots,
-    SwitchRequest, Switched,
+    ArchiveRequest, CheckRequest, CheckedRepository, DataChunk, Done, FillRequest,
+    FlushArchiveRequest, FlushedArchive, FolderFingerprint, FolderLoan, LogArchive, OpenRequest,
+    OpenedRepository, PruneRequest, PrunedRepository, ReadDumpRequest, RepositoryAccess,
+    RepositoryFolder, RepositoryReport, SaveRequest, SaveStateInput, Snapshots, SwitchRequest,
+    Switched,
 };
+use futures_util::stream::{BoxStream, StreamExt};
 use link::{Link, Reporter};
 use repository::{Check, List, Open, Prune};
 use rpc::chunks::Chunks;
@@ -34,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::time::sleep;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -54,15 +57,18 @@ struct Worker {
     /// Separate, so that no restore waits for a backup.
     restores: Semaphore,
     loans: loans::Loans,
+    archives: archive::Archives,
 }
 
 impl RepositoryService {
     pub(crate) fn new(node: Arc<NodeContext>) -> Self {
+        archive::replay::collect(&node);
         Self(Arc::new(Worker {
             node,
             backups: Semaphore::new(AT_ONCE),
             restores: Semaphore::new(AT_ONCE),
             loans: loans::Loans::default(),
+            archives: archive::Archives::default(),
         }))
     }
 
@@ -119,6 +125,7 @@ impl Repositories for RepositoryService {
     type SaveStream = Reports;
     type SaveStateStream = Reports;
     type FillStream = Reports;
+    type ArchiveStream = BoxStream<'static, Result<LogArchive, Status>>;
     type LendFolderStream = ReceiverStream<Result<Done, Status>>;
     type UseFolderStream = Chunks;
 
@@ -195,7 +202,12 @@ impl Repositories for RepositoryService {
     async fn save(&self, request: Request<SaveRequest>) -> Reply<Reports> {
         Ok(self.reported(|worker, reporter| async move {
             let _turn = turn(&worker.backups, &reporter).await;
-            let saved = save::run(&worker.node, request.into_inner(), &reporter).await?;
+            let saved = save::run(
+                (&worker.node, &worker.archives),
+                request.into_inner(),
+                &reporter,
+            )
+            .await?;
             Ok(RepositoryReport {
                 saved: Some(saved),
                 ..RepositoryReport::default()
@@ -224,6 +236,37 @@ impl Repositories for RepositoryService {
     async fn switch(&self, request: Request<SwitchRequest>) -> Reply<Switched> {
         let kept = restore::switch(&self.0.node.volumes, request.into_inner()).await?;
         Ok(Response::new(Switched { kept }))
+    }
+
+    async fn archive(&self, request: Request<ArchiveRequest>) -> Reply<Self::ArchiveStream> {
+        let (reports, stop) = self
+            .0
+            .archives
+            .start(&self.0.node, request.into_inner())
+            .await?;
+        let reports = WatchStream::new(reports).take_until(stop.cancelled_owned());
+        Ok(Response::new(
+            reports.map(|report| Ok((&report).into())).boxed(),
+        ))
+    }
+
+    async fn flush_archive(&self, request: Request<FlushArchiveRequest>) -> Reply<FlushedArchive> {
+        let FlushArchiveRequest { name, examine } = request.into_inner();
+        if examine {
+            self.0.archives.examine(&name);
+        }
+        let at = self
+            .0
+            .archives
+            .flush(&name)
+            .await
+            .ok_or_else(|| Status::aborted("the log can't be uploaded now"))?;
+        Ok(Response::new(FlushedArchive { at }))
+    }
+
+    async fn end_archive(&self, request: Request<ArchiveRequest>) -> Reply<Done> {
+        archive::end(&self.0.node, request.into_inner()).await?;
+        Ok(Response::new(Done {}))
     }
 
     async fn lend_folder(&self, request: Request<FolderLoan>) -> Reply<Self::LendFolderStream> {

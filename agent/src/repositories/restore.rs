@@ -1,6 +1,7 @@
 //! The two steps of a restore on its node. Each needs the leader's list to name the restore, so a former leader can't
 //! replace a volume.
 
+use super::archive::replay::Replay;
 use super::link::{Link, Reporter};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
@@ -11,6 +12,7 @@ use api::proto::{FillRequest, SwitchRequest};
 use api::{convert, proto};
 use repository::Restore;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -26,20 +28,20 @@ fn read(copy: &proto::RestoredCopy) -> Result<RestoredCopy, Status> {
     })
 }
 
-async fn wait_for_list(
+pub(super) async fn wait_for_list(
     volumes: &Volumes,
     allows: impl Fn(&Retained) -> bool,
 ) -> Result<(), Status> {
     let mut lists = volumes.retention().watch();
     match timeout(CATCH_UP, lists.wait_for(|list| allows(list))).await {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(Status::aborted("the node has received no such restore")),
+        _ => Err(Status::aborted("the node has received no such order")),
     }
 }
 
 /// Restores the files of each copy that isn't complete yet.
 pub(super) async fn fill(
-    node: &NodeContext,
+    node: &Arc<NodeContext>,
     request: FillRequest,
     reporter: &Reporter,
 ) -> Result<(), Status> {
@@ -63,7 +65,19 @@ pub(super) async fn fill(
             target,
         };
         let volumes = node.volumes.clone();
-        match link.run(restore, reporter).await {
+        let filled = async {
+            let restored = link.run(restore.clone(), reporter).await?;
+            let replay = Replay {
+                node,
+                link,
+                source: &wanted.source,
+                snapshot: &restored.snapshot,
+                restored: restore,
+                images: &request.images,
+            };
+            replay.run(wanted.until, reporter).await.map(|()| restored)
+        };
+        match filled.await {
             Ok(restored) => {
                 // The labels would make a new volume a part of the original's stack.
                 let mut labels = snapshots::labels_of(&restored.snapshot, &wanted.source);

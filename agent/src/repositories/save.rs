@@ -1,5 +1,6 @@
 //! Makes one backup: takes an instant of the volumes, saves it as a snapshot, and thins out the earlier ones.
 
+use super::archive::{self, Archives};
 use super::link::{Link, Reporter};
 use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use super::{dump, invalid};
@@ -11,6 +12,7 @@ use api::model::{
     BackupOptions, Command, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot,
 };
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
+use repository::archive::{Base, Pin};
 use repository::{Backup, Folder, Forget, Keep, List, Remedy, Snapshot};
 use rpc::messages::refusal;
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ const COMMAND_TIME: Duration = Duration::from_secs(3_600);
 const DAY_SECONDS: u64 = 86_400;
 
 pub(super) async fn run(
-    node: &NodeContext,
+    (node, archives): (&NodeContext, &Archives),
     mut request: SaveRequest,
     reporter: &Reporter,
 ) -> Result<SavedSnapshot, Status> {
@@ -60,6 +62,15 @@ pub(super) async fn run(
         tracing::warn!(reason = status.message(), "can't make room in a repository");
     }
     let snapshot = made.map_err(|status| with_cure(status, &link, &earlier))?;
+    for part in request.archived.iter().filter(|_| snapshot.is_base()) {
+        reporter.show("saving the database's log as a snapshot");
+        let folded = archives
+            .after_backup(&link, &request.cluster, &part.name)
+            .await;
+        saved
+            .warnings
+            .extend(folded.err().map(|status| status.message().to_owned()));
+    }
     if let Some(forget) = retention(&request, &earlier, Some(&snapshot)) {
         match link.run(forget, reporter).await {
             Ok(forgotten) => {
@@ -71,6 +82,10 @@ pub(super) async fn run(
                 saved.warnings.push(warning);
             }
         }
+    }
+    // The fold and the retention may have changed the window.
+    for part in &request.archived {
+        archives.examine(&part.name);
     }
     saved.snapshot = Some(snapshots::describe(&snapshot));
     Ok(saved)
@@ -237,7 +252,20 @@ async fn save(
 
     let mut backup = new_backup(node, request, &parts, instant.at)?;
     (backup.metadata).insert(PAUSE_MS.to_owned(), millis(instant.pause).to_string());
-    for (name, staged) in names.iter().zip(&instant.folders) {
+    for (part, staged) in parts.iter().zip(&instant.folders) {
+        let name = &part.name;
+        let archived = request
+            .archived
+            .iter()
+            .find(|archived| archived.name == *name);
+        if let Some(base) = archived
+            .and_then(|archived| rpc::blocking(|| archive::base(&staged.path, part, archived)))
+        {
+            backup.metadata.insert(
+                Base::key(&snapshots::path_of(name)),
+                serde_json::to_string(&base).map_err(invalid)?,
+            );
+        }
         if !is_folder(name) {
             rpc::blocking(|| node.volumes.mark_files(name, &staged.path));
         }
@@ -288,8 +316,10 @@ fn retention(
     earlier: &[Snapshot],
     new: Option<&Snapshot>,
 ) -> Option<Forget> {
+    // Without `keep`, all snapshots stay, and only the archived log expires.
+    let has_log = earlier.iter().any(Snapshot::is_base);
     let (keep, previous) = (
-        request.keep?,
+        request.keep.or_else(|| has_log.then(Default::default))?,
         earlier.iter().max_by_key(|it| (it.place(), it.time))?,
     );
     let all = Vec::from_iter(earlier.iter().chain(new).map(snapshots::describe));
@@ -318,7 +348,10 @@ fn retention(
             yearly: keep.yearly,
         },
         protect,
-        pins: Vec::new(),
+        pins: Vec::from_iter(request.restore_points.iter().map(|point| Pin {
+            snapshot: point.snapshot.clone(),
+            at: point.taken_at,
+        })),
         time_zone: request.time_zone.clone(),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
         prune: new.is_none_or(|new| day(previous) != day(new)),

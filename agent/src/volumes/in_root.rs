@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const ATTEMPTS: usize = 64;
 
 /// Returns the file or directory at `path`, as a process with the root directory `root` finds it.
-pub(super) fn resolve(root: &Path, path: &str) -> io::Result<OwnedFd> {
+pub(crate) fn resolve(root: &Path, path: &str) -> io::Result<OwnedFd> {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let root = open(root, flags | OFlag::O_DIRECTORY, Mode::empty())?;
     let path = match path.trim_matches('/') {

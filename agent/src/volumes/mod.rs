@@ -21,7 +21,7 @@ mod directory;
 mod docker_folders;
 mod emptied;
 mod error;
-mod in_root;
+pub(crate) mod in_root;
 mod inner;
 pub(crate) mod instant;
 mod local;

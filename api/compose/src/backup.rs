@@ -32,6 +32,7 @@ pub(super) fn read(
             "time_zone" => zone = Some(key),
             "keep" => backup.keep = keep(report, key),
             "before_release" => backup.before_release = key.flag(report).unwrap_or_default(),
+            "point_in_time" => backup.point_in_time_ms = window(report, key),
             "before" => options.before = command(report, key),
             "after" => options.after = command(report, key),
             "dump" => options.dump = command(report, key),
@@ -52,6 +53,13 @@ pub(super) fn read(
             field,
             "dump saves the output of its command, and reads no files",
             "remove before, after, stop and binds",
+        );
+    }
+    if !options.dump.is_empty() && backup.point_in_time_ms.is_some() {
+        report.refuse_with(
+            field,
+            "point_in_time needs backups of the files, and dump saves none",
+            "remove dump",
         );
     }
     match to.map(|key| key.text(report, "the name of a repository")) {
@@ -131,6 +139,19 @@ fn command(report: &mut Report<'_>, field: &Field<'_>) -> Vec<String> {
         None | Some("") => Vec::new(),
         Some(text) => ["/bin/sh", "-c", text].map(String::from).into(),
     }
+}
+
+fn window(report: &mut Report<'_>, field: &Field<'_>) -> Option<u64> {
+    let ms = api::syntax::duration::millis(field.text(report, "a duration such as 7d")?)
+        .filter(|ms| *ms > 0);
+    if ms.is_none() {
+        report.refuse_with(
+            field,
+            "expected the time for which the database can go back",
+            "give a duration such as 7d or 12h, or remove the key",
+        );
+    }
+    ms
 }
 
 fn limit(report: &mut Report<'_>, field: &Field<'_>) -> Option<u64> {

@@ -265,6 +265,7 @@ pub(super) const BACKUP: Keys = Keys::new(&[
     "time_zone",
     "keep",
     "before_release",
+    "point_in_time",
     "before",
     "after",
     "service",

@@ -197,6 +197,8 @@ commands! {
         volume_restore(copy: Option<&str>, volume): Changes = "clusterctl volume restore[ --copy {}] {}";
         volume_restore_as(node: Option<&str>, volume): None = "clusterctl volume restore --as NAME[ --node {}] {}";
         volume_restore_aside(node, copy): Changes = "clusterctl volume restore --node {} {}";
+        volume_restore_at(repository: Option<&str>, snapshot: Option<&str>, time, volume): Changes = "clusterctl volume restore[ --from {}][ --snapshot {}] --at {} {}";
+        volume_restore_log_as(repository, snapshot, name, volume): None = "clusterctl volume restore --from {} --snapshot {} --at latest --as {} {}";
         volume_restore_cancel(volume): None = "clusterctl volume restore --cancel {}";
         volume_restore_from(repository, volume): Changes = "clusterctl volume restore --from {} {}";
         volume_restore_only(snapshot, volume): Changes = "clusterctl volume restore --only --snapshot {} {}";

@@ -123,6 +123,10 @@ pub struct DataCopy {
     /// Origin of the data.
     #[proto(default)]
     pub descent: Descent,
+    /// End of the archived log that follows the snapshot, if the repository was read.
+    pub until: Option<Timestamp>,
+    /// The snapshot's archive lacks only the last seconds of the volume.
+    pub is_following: bool,
 }
 
 impl DataCopy {
@@ -150,6 +154,8 @@ impl DataCopy {
             descent: (part.descent.clone())
                 .and_then(|it| it.try_into().ok())
                 .unwrap_or_default(),
+            until: snapshot.log_end(name).map(Timestamp),
+            is_following: false,
         })
     }
 
@@ -159,10 +165,20 @@ impl DataCopy {
         self.kind == CopyKind::Standby && self.descent.line != current.start.line
     }
 
+    /// Returns true for a snapshot that an archived log follows.
+    #[must_use]
+    pub fn has_log(&self) -> bool {
+        self.is_following || self.until.is_some()
+    }
+
     /// Returns the name in messages, such as `snapshot 4f1c9a2e`.
     #[must_use]
     pub fn title(&self) -> String {
         printable(&match self.kind {
+            CopyKind::Snapshot if self.has_log() => format!(
+                "snapshot {} with its archived log",
+                short_snapshot(&self.id)
+            ),
             CopyKind::Snapshot => format!("snapshot {}", short_snapshot(&self.id)),
             CopyKind::Dump => format!("dump {}", short_snapshot(&self.id)),
             CopyKind::Standby => format!("the standby copy on node {}", self.hostname),
@@ -175,7 +191,8 @@ impl DataCopy {
     pub fn describe(&self, now: Timestamp) -> String {
         let now = jiff::Timestamp::from_millisecond(now.0).unwrap_or_default();
         let is_ahead = self.at.0 > now.as_millisecond() + 60_000;
-        let age = match self.at.0 {
+        let age = match self.until.unwrap_or(self.at).0 {
+            _ if self.is_following => Some("up to the last seconds".into()),
             0 => None,
             at if is_ahead => Some(format!(
                 "dated {} by a wrong clock",
@@ -221,6 +238,13 @@ impl DataCopy {
     pub fn command(&self, name: &str) -> Command {
         let id = short_snapshot(&self.id);
         match self.kind {
+            CopyKind::Snapshot if self.has_log() => {
+                let until = self
+                    .until
+                    .and_then(|until| jiff::Timestamp::from_millisecond(until.0).ok());
+                let time = until.map_or_else(|| "latest".into(), |until| until.to_string());
+                Command::volume_restore_at(Some(&self.repository), Some(id), &time, name)
+            }
             CopyKind::Snapshot => {
                 Command::volume_restore_snapshot(Some(&self.repository), id, name)
             }
@@ -380,7 +404,7 @@ fn sort(copies: &mut [DataCopy], current: Option<&Line>) {
         (
             copy.kind == CopyKind::Aside,
             is_undone,
-            Reverse((cluster, copy.descent.place, copy.at)),
+            Reverse((cluster, copy.is_following, copy.descent.place, copy.at)),
         )
     });
 }

@@ -61,6 +61,8 @@ pub enum DataChangeKind {
     Split,
     /// A new image declares its volume at `path`, where the data isn't mounted.
     Bypassed,
+    /// A database keeps its backups, but loses `point_in_time`.
+    NoArchive,
 }
 
 impl DataChangeKind {

@@ -451,6 +451,8 @@ pub enum FindingKind {
     Failover,
     /// The restore of a volume waits or has failed.
     Restore,
+    /// The archive of a database is late, broken or impossible. As a note, its window.
+    Archive,
     /// The records of a name can't be changed, or don't lead to the nodes that work.
     Dns,
     /// A stack's repository can't be read, or its newest commit has failed.
@@ -519,6 +521,7 @@ impl FindingKind {
             Self::Standby => "standby",
             Self::Failover => "failover",
             Self::Restore => "restore",
+            Self::Archive => "archive",
             Self::Dns => "dns",
             Self::Source => "source",
             Self::WrongCodes => "wrong_codes",

@@ -17,6 +17,7 @@ mod companion;
 mod confidential;
 mod container;
 mod copies;
+mod log_archive;
 
 mod data_change;
 mod data_path;
@@ -83,6 +84,7 @@ pub use job::*;
 pub use join_token::*;
 pub use level::*;
 pub use load::*;
+pub use log_archive::*;
 pub use message::{Advice, Command, Cost, Cure, Message, Quoted, Reason, cheapest_first};
 pub use mount::*;
 pub use network::*;

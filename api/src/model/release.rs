@@ -115,6 +115,8 @@ pub struct ReleaseData {
     pub restore: Option<CopyId>,
     /// Present once that restore is done. The text says where the replaced data is.
     pub restored: Option<String>,
+    /// `taken_at` is a time in the archive of which `snapshot` is a base.
+    pub replays: bool,
 }
 
 /// A service that runs until the release that removes it has worked.

@@ -336,4 +336,6 @@ pub struct RetainedVolume {
     pub is_closed: bool,
     /// Plugin that has the volume on some node, so the node must not create a plain one. Empty for a plain volume.
     pub plugin: String,
+    /// Line of the copy, if the node archives its database's log.
+    pub archived_line: Option<CopyId>,
 }

@@ -18,6 +18,15 @@ pub struct BackupRecord {
     /// Policy of the last scheduled backup that has succeeded. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     #[serde(skip)]
     pub tried: Option<BackupPolicy>,
+    /// Last report on the archive. It stays until the node has removed the replication slot.
+    #[serde(skip)]
+    pub archive: Option<super::LogArchive>,
+    /// Time from which the archive has needed a base.
+    #[serde(skip)]
+    pub base_due: Option<Timestamp>,
+    /// Last base of the archive that a failover has ended, with the time of that failover.
+    #[serde(skip)]
+    pub before_failover: Option<VolumeBackup>,
 }
 
 /// A complete backup.
@@ -88,6 +97,9 @@ pub struct VolumeRestore {
     /// The files are on the disk, and it waits for that rollback.
     #[serde(skip)]
     pub is_filled: bool,
+    /// The node replays the archived log on the snapshot, up to `taken_at`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replays: bool,
 }
 
 /// Step of a [`VolumeRestore`]. It only moves forward.

@@ -21,6 +21,14 @@ pub struct VolumePolicy {
 }
 
 impl VolumePolicy {
+    /// Returns true if the policy has `point_in_time`.
+    #[must_use]
+    pub fn is_archived(&self) -> bool {
+        self.backup
+            .as_ref()
+            .is_some_and(|backup| backup.point_in_time_ms.is_some())
+    }
+
     /// Returns true if the policy has no setting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -53,6 +61,9 @@ pub struct BackupPolicy {
     /// [`LEVEL_0_4`](super::LEVEL_0_4).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub before_release: bool,
+    /// Milliseconds for which the database in the volume can return to any second. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point_in_time_ms: Option<u64>,
 }
 
 /// Retention, as in `restic forget`: the newest snapshots, and the newest one in each of the last periods that have one.

@@ -1,5 +1,6 @@
 //! `clusterctl deploy` (and `clusterctl stack deploy`)
 
+mod archives;
 pub mod check;
 mod checkout;
 pub mod files;
@@ -237,6 +238,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     }
     wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
     note_slot_data(client, &name, done.notes.clone()).await;
+    archives::wait(client, &spec).await?;
     let verb = if args.wait_jobs {
         "run or have completed"
     } else {
@@ -344,6 +346,9 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
         super::level::require(client, api::model::LEVEL_0_5, "health_path").await?;
     }
     let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
+    if stack.policies.values().any(|policy| policy.is_archived()) {
+        super::level::require(client, api::model::LEVEL_0_5, "point_in_time").await?;
+    }
     if backups.clone().any(|backup| backup.before_release) {
         super::level::require(client, api::model::LEVEL_0_4, "before_release").await?;
     }

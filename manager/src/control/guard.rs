@@ -49,7 +49,7 @@ impl Verdict {
             Kind::Unmounted => self.is_release,
             Kind::NoBackup => !self.waived.contains(&change.data),
             Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
-            Kind::Opened | Kind::Split | Kind::Bypassed => true,
+            Kind::Opened | Kind::Split | Kind::Bypassed | Kind::NoArchive => true,
         }
     }
 

@@ -250,17 +250,42 @@ pub async fn rollback(
     control: &Control,
     request: RollbackStackRequest,
 ) -> Result<DeployStackReply, Status> {
-    let rollback = Rollback {
+    let mut rollback = Rollback {
         stack: &request.stack,
         to: request.to,
         show_values: request.show_values,
         with_data: request.with_data,
+        data: None,
     };
     if request.with_data && !control.principal.may_call("RestoreVolume") {
         return Err(super::permission::denied(
             "--data replaces the data of volumes, which only an administrator may do",
         )
         .into());
+    }
+    if let Some(at) = request.at.filter(|_| request.with_data) {
+        let stack = &request.stack;
+        let running = |state: &State| {
+            lookup::releases(state, stack)?;
+            Ok::<_, Refusal>(
+                scheduler::releases::restore_point::running_at(
+                    state,
+                    stack,
+                    api::model::Timestamp(at),
+                )
+                .map(|release| release.number),
+            )
+        };
+        rollback.to = request.to.or(control.read_visible(running).await??);
+        rollback.data =
+            Some(super::repositories::point_in_time::of_stack(control, stack, at).await?);
+        if rollback.to.is_none() {
+            return Err(Refusal::first(api::message!(
+                "stack {stack} no longer has the release that ran at that time";
+                "choose one of {command} with --to" => stack_history(stack)
+            ))
+            .into());
+        }
     }
     let target = |state: &State| {
         let release = lookup::rollback_target(state, rollback.stack, rollback.to)?;

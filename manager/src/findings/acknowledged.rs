@@ -24,6 +24,13 @@ pub fn changes(state: &State, volume: &str) -> Vec<Op> {
     let mut ops = Vec::from_iter(
         effects(state, volume).map(|stored| Op::remove_record::<DataChange>(stored.name)),
     );
+    if let Some(old) = state.volumes().get(volume) {
+        let mut new = (**old).clone();
+        new.backups
+            .iter_mut()
+            .for_each(|record| record.before_failover = None);
+        ops.extend((new != **old).then(|| scheduler::volumes::put(new)));
+    }
     for node in state.nodes().values() {
         let own = node
             .description

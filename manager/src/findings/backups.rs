@@ -1,7 +1,7 @@
 //! State of the backups for `volume ls`, `status`, `doctor` and `deploy`. Pure.
 
-use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
+use crate::findings::{archives, down_node};
 use crate::lookup;
 use api::convert;
 use api::model::{
@@ -42,11 +42,18 @@ pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow])
         let last = own.and_then(|(copy, _)| volume.backups_of(copy)?.last.as_ref());
         let mut schedules = scheduled.iter();
         let schedule = schedules.find(|it| it.node == node && it.volume.name == volume.name);
+        let archive = schedule.and_then(|copy| archives::of(state, copy));
+        let is_archive_starting = schedule
+            .is_some_and(|copy| copy.policy.point_in_time_ms.is_some())
+            && archive.is_none_or(|archive| archive.id.is_empty() && archive.trouble.is_empty())
+            && archives::is_running(state, &observed, &volume.name, node);
         row.backup = (last.is_some() || schedule.is_some()).then(|| BackupState {
             last: last.map(Into::into),
             failure: schedule.and_then(Scheduled::failure).map(Into::into),
             next_at: schedule.and_then(|it| Some(it.next_at(now)?.0)),
             is_overdue: schedule.is_some_and(|it| it.is_overdue(now)),
+            archive: archive.map(Into::into),
+            is_archive_starting,
         });
     }
 }
@@ -163,7 +170,10 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let repositories = state.repositories().values();
     let repositories = repositories.filter_map(|it| of_repository(state, it));
     let all = late.chain(waiting).chain(unreachable).chain(near);
-    all.chain(repositories).collect()
+    let archives = scheduled
+        .iter()
+        .flat_map(|copy| archives::findings(volumes, copy, now));
+    all.chain(archives).chain(repositories).collect()
 }
 
 /// Returns the finding of a repository whose node is gone or down, or whose last check has failed.

@@ -55,6 +55,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::Bypassed => advice!("mount the data at {}, or return to the earlier image", stored.content.path),
             Kind::Opened => return opened(state, &stored, now),
             Kind::NoBackup => "its earlier backups are kept. For new ones, give the volume `x-backup: {to: REPOSITORY, schedule: '@daily'}` in its Compose file, or `x-backup: false` if it needs none".into(),
+            Kind::NoArchive => "if that is a mistake, give its x-backup point_in_time again".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
             Kind::NoFailover => "if that is a mistake, undo the change".into(),
         };

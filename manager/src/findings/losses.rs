@@ -281,6 +281,7 @@ impl<'a> Cluster<'a> {
                     advice!("wait for the first standby copy. To see it: {command}" => volume_ls()),
                 ),
                 _ if state.nodes().len() > 1 => ADD_STANDBY.into(),
+                Fate::Archive => "a second node with `x-standby` shortens the outage".into(),
                 Fate::Backup(_) if data.backup.is_some() => {
                     "a more frequent schedule in x-backup loses less".into()
                 }
@@ -301,6 +302,7 @@ impl<'a> Cluster<'a> {
                 Fate::Backup(at) => {
                     format!("the changes since the backup of {}", ago(at.0, self.now))
                 }
+                Fate::Archive => "up to 10 s of changes".into(),
                 Fate::Lost => "all data".into(),
             };
             losses.data.entry(loss).or_default().push(data_title(name));

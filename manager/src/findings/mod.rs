@@ -11,6 +11,7 @@
 //! and port of a finding stay the same while its problem lasts.
 
 pub(crate) mod acknowledged;
+pub(crate) mod archives;
 pub(crate) mod backups;
 pub(crate) mod causes;
 mod clocks;

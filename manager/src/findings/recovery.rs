@@ -21,6 +21,9 @@ fn title(copy: &DataCopy, now: Timestamp) -> String {
     match copy.kind {
         // The stored time of a standby lags.
         CopyKind::Standby => format!("its standby copy on {}", copy.hostname),
+        CopyKind::Snapshot if copy.is_following => {
+            "its archive, which lacks only the last seconds".into()
+        }
         CopyKind::Snapshot => format!("its backup of {age}"),
         CopyKind::Dump => format!("its dump of {age}"),
         CopyKind::Aside => format!("the copy that was set aside {age}"),

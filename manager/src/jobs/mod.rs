@@ -4,6 +4,7 @@
 //! has pure [`Rules`] and a thin [`Work`]. The pure [`Agenda`] applies the rules, and `runner` does the waiting.
 
 mod agenda;
+pub(crate) mod archives;
 pub mod backups;
 pub(crate) mod checks;
 mod dns;
@@ -36,6 +37,7 @@ pub(crate) async fn run_all(leader: &Leader) {
         run::<moves::Job>(leader),
         run::<restores::Job>(leader),
         run::<backups::Job>(leader),
+        run::<archives::Job>(leader),
         run::<releases::Job>(leader),
         run::<route_watch::Job>(leader),
         run::<early_images::Job>(leader),

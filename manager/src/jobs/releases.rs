@@ -9,16 +9,16 @@ use crate::leader::route_trials::try_all;
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
-    BackupKeep, FailureCause, RELEASES_KEPT, RecordKind, Release, ReleaseData, ReleaseResult,
-    Route, Service, ServiceStage, TaskId, Timestamp, release_text,
+    BackupKeep, BackupPolicy, FailureCause, LogArchive, NodeId, RELEASES_KEPT, RecordKind, Release,
+    ReleaseData, ReleaseResult, Route, Service, ServiceStage, TaskId, Timestamp, release_text,
 };
-use api::proto::{PortTrial, VolumeSnapshot};
+use api::proto::{FlushArchiveRequest, PortTrial, VolumeSnapshot};
 use api::state::{Event, Op, State, Transaction};
 use api::text::inert;
 use scheduler::releases::steps::{self, Setback, Step, after_failure};
 use scheduler::releases::{failed, progress, restore_point};
-use scheduler::volumes::backups::{current_copies, writers};
-use scheduler::volumes::{observe, policies};
+use scheduler::volumes::backups::{Parts, current_copies, writers};
+use scheduler::volumes::{archives, observe, policies};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ use std::time::Duration;
 const END_BOUND: Duration = Duration::from_secs(5);
 /// Longest time of one wait for tasks whose routes can be tried.
 const READY_BOUND: Duration = Duration::from_secs(60);
+/// Longest wait for the upload of a database's log.
+const FLUSH_BOUND: Duration = Duration::from_secs(5);
 const RETRY_MS: u64 = 2_000;
 const TRIAL_MS: u64 = 200;
 /// Time after which the tasks of a node that doesn't answer count as tried.
@@ -299,6 +301,14 @@ impl Work for Job {
                     data: &release.content.data[*at],
                     at: release.meta.created_at,
                 };
+                if let Some(data) = point.in_archive(leader, &state).await {
+                    let note = |release: &Release| {
+                        let mut next = release.with_result(ReleaseResult::Deploying);
+                        next.data[*at] = data.clone();
+                        next
+                    };
+                    return Ok(leader.commit(|state, _| self.change(state, note)).await?);
+                }
                 match point.save(leader, &state).await {
                     Ok(snapshot) => {
                         return Ok(leader
@@ -348,6 +358,65 @@ struct Point<'a> {
 }
 
 impl Point<'_> {
+    /// Returns the point as a time in the volume's archive, or `None` if `before_release` needs a backup.
+    async fn in_archive(&self, leader: &Leader, state: &State) -> Option<ReleaseData> {
+        let name = &self.data.volume;
+        let of_file = self
+            .release
+            .file
+            .as_ref()
+            .and_then(|file| file.policies.get(name)?.backup.as_ref());
+        let policy = of_file
+            .or(archives::policy(state, name))
+            .filter(|policy| policy.point_in_time_ms.is_some())?;
+        let Some((node, archive)) = self.archive(state, policy) else {
+            return (!policy.before_release).then(|| ReleaseData {
+                failure: "its archive has no first backup yet".into(),
+                ..self.data.clone()
+            });
+        };
+        let request = FlushArchiveRequest {
+            name: name.clone(),
+            examine: false,
+        };
+        let flushed = super::archives::flush(leader, node, request, FLUSH_BOUND).await;
+        Some(ReleaseData {
+            // The slot keeps the log for a later upload. Only `before_release` makes a release depend on the repository.
+            taken_at: flushed.or((!policy.before_release).then(rpc::now))?,
+            repository: archive.repository.clone(),
+            snapshot: archive.base.clone(),
+            replays: true,
+            ..self.data.clone()
+        })
+    }
+
+    /// Returns the volume's archive with its node, unless the backup has to include other volumes of its services.
+    fn archive<'s>(
+        &self,
+        state: &'s State,
+        policy: &BackupPolicy,
+    ) -> Option<(NodeId, &'s LogArchive)> {
+        let (observed, volume) = (
+            observe(state),
+            state.volumes().get(self.data.volume.as_str())?,
+        );
+        let (_, on) = current_copies(&observed, volume)
+            .into_iter()
+            .find(|(copy, _)| *copy == self.data.copy)?;
+        let has_others = Parts::of(
+            state,
+            &observed,
+            &volume.name,
+            on.node,
+            policy.options.binds,
+        )
+        .copies
+        .len()
+            > 1;
+        let archive = archives::of(state, volume, on).filter(|archive| !archive.base.is_empty())?;
+        (!has_others || !policy.before_release).then_some((on.node, archive))
+    }
+
     async fn save(&self, leader: &Leader, state: &State) -> Result<VolumeSnapshot, Failure> {
         let save = async |is_up: bool| {
             // The state may allow it soon: after a change of leader, no node is ready for a moment.

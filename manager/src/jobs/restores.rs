@@ -1,7 +1,9 @@
 //! The steps of restores that need a node: the download and the switch.
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
-use crate::leader::repositories::{Session, able_node, check_release, client, find};
+use crate::leader::repositories::{
+    Session, able_node, check_archives, check_release, client, find,
+};
 use crate::leader::{Leader, failed_on};
 use crate::lookup;
 use api::convert::id_bytes;
@@ -12,7 +14,7 @@ use api::model::{
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, Op, State};
 use api::text::printable;
-use scheduler::volumes::{observe, put, restores};
+use scheduler::volumes::{archives, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
@@ -191,13 +193,14 @@ fn read(state: &State, id: CopyId, step: RestoreStep) -> Option<Restore> {
         name: volume.name.clone(),
         source: restore.source.clone(),
         id: id_bytes(restore.copy.0),
+        until: restore.replays.then_some(restore.taken_at.0),
     });
     let (_, first) = all().next().filter(|(_, it)| it.step == step)?;
     Some((first.clone(), copies.collect()))
 }
 
 async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
-    let id = restore.id;
+    let (id, replays) = (restore.id, copies.iter().any(|copy| copy.until.is_some()));
     let mut session = match restore.snapshot.is_empty() {
         true => Session::without_repository(leader, restore.to)?,
         false => {
@@ -206,6 +209,7 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
         }
     };
     let request = FillRequest {
+        images: replay_images(leader, &session.node, &copies).await?,
         access: session.access.take(),
         snapshot: restore.snapshot,
         copies,
@@ -219,9 +223,44 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
             progress.report = report;
         });
     };
-    session.follow(call, show).await?;
+    let filled = session.follow(call, show).await;
+    // The restore may have found a gap in an archive that still grows.
+    if filled.is_err() && replays {
+        super::archives::refresh(leader, "").await;
+    }
+    filled?;
     (leader.restores).update(id, |progress| *progress = RestoreProgress::default());
     Ok(())
+}
+
+/// Gives a node the present images of the databases whose log it replays, since they may need a login. Returns their names.
+async fn replay_images(
+    leader: &Leader,
+    node: &Node,
+    copies: &[RestoredCopy],
+) -> Result<Vec<String>, Failure> {
+    let (state, mut images, mut specs) = (
+        leader.local.handle.read(State::clone),
+        Vec::new(),
+        Vec::new(),
+    );
+    for copy in copies.iter().filter(|copy| copy.until.is_some()) {
+        check_archives(&state, [node.id])?;
+        let observed = observe(&state);
+        images.extend(archives::images(&state, &observed, &copy.source));
+        specs.extend(
+            archives::services(&observed, &copy.source)
+                .into_iter()
+                .map(|service| state.working_spec(service)),
+        );
+    }
+    for spec in specs {
+        let (container, login) = (&spec.template.container, spec.registry_auth.as_ref());
+        // The node reports an image that it needs and can't get.
+        let _ = super::spares::pull_image(leader, node, container, (container.pull_policy, login))
+            .await;
+    }
+    Ok(images)
 }
 
 async fn switch(leader: &Leader, (restore, copies): Restore) -> Result<Kept, Failure> {

@@ -7,7 +7,7 @@ use crate::lookup;
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
 use api::message;
-use api::model::{CopyId, LEVEL_0_2, LEVEL_0_3, Node, NodeId, NodeState, Repository};
+use api::model::{CopyId, LEVEL_0_2, LEVEL_0_3, LEVEL_0_5, Node, NodeId, NodeState, Repository};
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport, VolumeSnapshot};
 use api::state::State;
@@ -78,6 +78,17 @@ pub fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
     )))
 }
 
+/// Refuses work with an archive that involves a node of an earlier release. That node would ignore the log.
+pub fn check_archives(
+    state: &State,
+    nodes: impl IntoIterator<Item = NodeId>,
+) -> Result<(), Refusal> {
+    let mut nodes = nodes.into_iter().filter_map(|id| state.nodes().get(&id));
+    nodes.find(|node| node.description.level < LEVEL_0_5).map_or(Ok(()), |node| {
+        Err(Refusal::first(message!("node {} runs a version without point_in_time", lookup::name(node); "upgrade clusterd there")))
+    })
+}
+
 /// Returns the node that has a repository's folder, or `None` if all nodes reach the location.
 pub fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>>, Refusal> {
     let Some(id) = repository.node else {
@@ -104,7 +115,7 @@ pub(crate) struct Session {
     pub client: RepositoriesClient<Channel>,
     pub access: Option<RepositoryAccess>,
     /// Keeps the folder of another node open for this one.
-    _loan: Option<Streaming<Done>>,
+    loan: Option<Streaming<Done>>,
 }
 
 impl Session {
@@ -126,7 +137,7 @@ impl Session {
             client: client(leader, &node),
             node,
             access: None,
-            _loan: None,
+            loan: None,
         })
     }
 
@@ -164,8 +175,16 @@ impl Session {
             client: client(leader, &node),
             node,
             access: Some(access),
-            _loan: open_loan,
+            loan: open_loan,
         })
+    }
+
+    /// Returns when the node with the repository's folder has ended its loan.
+    pub async fn loan_ended(&mut self) {
+        match &mut self.loan {
+            Some(loan) => drop(loan.message().await),
+            None => std::future::pending().await,
+        }
     }
 
     /// Passes the progress of a call to `show`, and returns its last report.

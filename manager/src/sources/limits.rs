@@ -357,7 +357,7 @@ impl Check<'_> {
 
     fn backup(&mut self, volume: &str, backup: &BackupPolicy) {
         #[rustfmt::skip]
-        let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _ } = backup;
+        let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _, point_in_time_ms } = backup;
         #[rustfmt::skip]
         let BackupOptions { service, before, after, dump, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
         let state = self.state;
@@ -382,7 +382,10 @@ impl Check<'_> {
             );
         }
         // Without a service, the commands run in the one that writes the volume.
-        if *stop || (service.is_empty() && [before, after, dump].iter().any(|it| !it.is_empty())) {
+        if *stop
+            || point_in_time_ms.is_some()
+            || (service.is_empty() && [before, after, dump].iter().any(|it| !it.is_empty()))
+        {
             for writer in state
                 .writers_of(volume)
                 .filter(|it| it.spec.template.one_off.is_none())

@@ -1,9 +1,10 @@
 //! The restore point of a release: the backups that it takes before it changes a task, and that a rollback with data restores.
 //!
 //! A program may migrate its database over the network, so the point has each volume with `before_release` that the stack mounts.
+//! For a volume with an archive, it is a time in that archive.
 
 use crate::volumes::backups::current_copies;
-use crate::volumes::{SlotRef, observe, policies};
+use crate::volumes::{SlotRef, archives, observe, policies};
 use api::model::{
     Command, Message, Release, ReleaseData, ReleaseResult, Service, Timestamp, short_snapshot,
 };
@@ -15,7 +16,9 @@ use std::collections::BTreeSet;
 /// Returns the backups that a release needs. `state` has its services and policies.
 #[must_use]
 pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
-    let asks = |it: &api::model::VolumePolicy| it.backup.iter().any(|it| it.before_release);
+    let asks = |it: &api::model::VolumePolicy| {
+        it.backup.iter().any(|it| it.before_release) || it.is_archived()
+    };
     if !state.all_policies().any(|(_, it)| asks(it)) {
         return Vec::new();
     }
@@ -28,6 +31,11 @@ pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
             data.extend(
                 current_copies(&observed, volume)
                     .into_iter()
+                    .filter(|(_, on)| {
+                        backup.before_release
+                            || archives::of(state, volume, on)
+                                .is_some_and(|archive| !archive.base.is_empty())
+                    })
                     .map(|(copy, _)| ReleaseData {
                         volume: name.clone(),
                         copy,
@@ -45,6 +53,19 @@ pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
 pub fn after<'a>(state: &'a State, target: &Release) -> Option<&'a Release> {
     let mut all = state.applied_releases(&target.stack).rev();
     all.find(|it| it.number > target.number && it.restore_point().next().is_some())
+}
+
+/// Returns the release that a stack ran at a time, if it is still kept.
+#[must_use]
+pub fn running_at<'a>(state: &'a State, stack: &str, at: Timestamp) -> Option<&'a Release> {
+    let begun = state
+        .releases(stack)
+        .filter(|stored| stored.meta.created_at <= at)
+        .map(|stored| stored.content);
+    let mut switched = begun.filter(|release| {
+        release.is_applied() && release.restore_point().all(|data| data.taken_at < at)
+    });
+    switched.find(|release| release.result != ReleaseResult::Failed)
 }
 
 /// Returns true if a stack's next restore point follows a failed release, and an earlier one has the data of the last that worked.
@@ -212,8 +233,9 @@ pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<Me
             .applied_releases(stack)
             .filter(|it| it.restores.is_none());
         let mut all = deploys.flat_map(|it| it.restore_point().map(|data| (it.number, data)));
-        let (number, newest) =
-            all.find(|it| it.1.volume == own.volume && it.1.taken_at > own.taken_at)?;
+        let (number, newest) = all.find(|it| {
+            it.1.volume == own.volume && !it.1.replays && it.1.taken_at > own.taken_at
+        })?;
         Some(warning!(
             "{} has a newer backup from before release {number}, snapshot {}. If no release has changed its format until then, roll \
              back without --data and restore that one",

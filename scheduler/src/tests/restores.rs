@@ -25,6 +25,7 @@ pub fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
         step: RestoreStep::Filling,
         stack: String::new(),
         is_filled: false,
+        replays: false,
         message: Default::default(),
     });
     cluster.apply(vec![put(volume)]);

@@ -330,7 +330,7 @@ pub struct Scheduled<'o> {
     handled: Timestamp,
     /// Last change of the policy or of its repository, which may have ended a failure.
     changed_at: Timestamp,
-    /// Due time of the first backup with this policy, unless that has succeeded or the services don't work yet.
+    /// Due time of the first backup with this policy or archive, unless that has succeeded or the services don't work yet.
     first_at: Option<Timestamp>,
 }
 
@@ -444,6 +444,8 @@ pub fn scheduled<'o>(
             let works_at = is_new
                 .then(|| works_at(state, observed, &name, *node))
                 .flatten();
+            let base_due =
+                record.and_then(|record| record.base_due.filter(|at| Some(*at) > record.due));
             let scheduled = Scheduled {
                 volume,
                 copy,
@@ -451,7 +453,10 @@ pub fn scheduled<'o>(
                 policy,
                 handled: handled.or_long_ago(now),
                 changed_at: changed_at.max(deployed_at),
-                first_at: works_at.map(|at| at.max(deployed_at)),
+                first_at: match is_new {
+                    true => works_at.map(|at| at.max(deployed_at).max(base_due.unwrap_or(at))),
+                    false => base_due,
+                },
             };
             found.insert((name.clone(), *node), scheduled);
         }
@@ -534,7 +539,7 @@ pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
 }
 
 /// Returns a volume after a change of the record of its copy on a node. Drops the records of former copies.
-fn with_record(
+pub(super) fn with_record(
     observed: &Observed<'_>,
     name: &str,
     on: NodeId,

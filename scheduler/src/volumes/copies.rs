@@ -78,7 +78,8 @@ pub fn standbys(
     whole.map(copy).collect()
 }
 
-/// Returns the last backup, and the snapshot of a later restore. Leaves out those that are lost with the copy's node.
+/// Returns the base of a current archive, or else the last backup and the snapshot of a later restore.
+/// Leaves out those that are lost with the copy's node.
 #[must_use]
 pub fn backups(state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Vec<DataCopy> {
     let is_own = |record: &&BackupRecord| {
@@ -128,6 +129,18 @@ pub fn backups(state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Vec<Da
             },
         )
     };
+    let archive = super::archives::of(state, volume, of).filter(|archive| archive.is_following());
+    let base = archive.map(|archive| VolumeBackup {
+        repository: archive.repository.clone(),
+        snapshot: archive.base.clone(),
+        ..last.cloned().unwrap_or_default()
+    });
+    if let Some(base) = base.as_ref().filter(is_reachable) {
+        return vec![DataCopy {
+            is_following: true,
+            ..copy(base)
+        }];
+    }
     last.into_iter()
         .chain(origin)
         .filter(is_reachable)

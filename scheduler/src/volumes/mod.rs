@@ -10,6 +10,7 @@
 //! - `moves`, `restores` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 //! - `standby` keeps copies on other nodes, and promotes them.
 
+pub mod archives;
 pub mod backups;
 pub mod copies;
 mod demand;

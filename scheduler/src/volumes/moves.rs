@@ -299,6 +299,9 @@ pub fn enter(
         let mut volume = volume.clone();
         match step {
             MoveStep::Done => {
+                if let Some(promotion) = &moving.promotion {
+                    super::archives::note_failover(&mut volume, moving.from, promotion.at);
+                }
                 continue_line(&mut volume, moving, observed.place);
                 standby::note_switch(&mut volume, moving);
                 match moving.promotion {

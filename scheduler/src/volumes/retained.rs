@@ -111,6 +111,9 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
             }
         }
         let is_backed_up = policies.get(name).is_some_and(|it| it.backup.is_some());
+        let is_archived = policies
+            .get(name)
+            .is_some_and(|policy| policy.is_archived());
         let set = sets.iter().find(|set| set.group.volumes.contains(name));
         for copy in &volume.copies {
             let set = set.filter(|set| set.home == copy.node);
@@ -130,6 +133,11 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                 standby_policy: set.and_then(|set| set.policy),
                 is_guarded: is_backed_up || set.is_some_and(|set| set.guarded.contains(name)),
                 is_closed: volume.is_closed_on(copy.node),
+                archived_line: volume
+                    .line(copy)
+                    .start
+                    .line
+                    .filter(|_| is_archived && copy.state.holds_data()),
                 plugin: plugin(name),
             };
             let is_read = kept.moves_to.is_some() || !kept.standby_nodes.is_empty();

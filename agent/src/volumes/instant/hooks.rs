@@ -127,7 +127,7 @@ impl Hook {
 }
 
 /// Returns true for the container of one of a service's tasks.
-pub(super) fn is_of(container: &ContainerState, service: ServiceId) -> bool {
+pub(crate) fn is_of(container: &ContainerState, service: ServiceId) -> bool {
     container.labels.get("service") == Some(&service.to_string())
 }
 
@@ -165,7 +165,7 @@ pub(super) fn forget_pending(dir: &Path) {
 }
 
 /// Returns the end of the output as a suffix for a message, in one line.
-fn shown(output: &[u8]) -> String {
+pub(crate) fn shown(output: &[u8]) -> String {
     let text = api::text::inert(&String::from_utf8_lossy(output).replace(char::is_control, " "));
     let text = text.trim();
     let start = text.char_indices().rev().take(SHOWN_MAX).last();

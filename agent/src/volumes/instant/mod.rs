@@ -18,7 +18,7 @@ mod source;
 mod staging;
 
 pub(crate) use error::InstantError;
-pub(crate) use hooks::Hook;
+pub(crate) use hooks::{Hook, is_of, shown};
 pub(crate) use source::Source;
 
 use super::Volumes;

@@ -48,6 +48,11 @@ impl Source {
         }
     }
 
+    /// Returns the folder with the files. Blocks.
+    pub fn folder(&self, volumes: &Volumes) -> Result<PathBuf, InstantError> {
+        Ok(self.open(volumes)?.path)
+    }
+
     /// Finds the folder, and refuses one that can't be copied. Blocks.
     pub(super) fn open(&self, volumes: &Volumes) -> Result<OpenSource, InstantError> {
         let path = match self {

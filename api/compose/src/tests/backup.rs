@@ -13,11 +13,12 @@ fn file(volume: &str) -> String {
 fn all_keys_reach_the_stack_and_change_no_service() {
     let (spec, warnings) = read_file(&file(
         "x-backup: {to: 'off${TWO}', schedule: '0 3 * * *', time_zone: Europe/Berlin, keep: {daily: 7, weekly: 4}, \
-         before: 'dump $$USER >/data/d', after: [rm, /data/d], service: db, timeout: 1m, stop: true, max_pause: 2s, binds: true}",
+         before: 'dump $$USER >/data/d', after: [rm, /data/d], service: db, timeout: 1m, stop: true, max_pause: 2s, binds: true, point_in_time: 7d}",
     ))
     .unwrap();
     let expected = BackupPolicy {
         before_release: false,
+        point_in_time_ms: Some(7 * 86_400_000),
         repository: "off2".into(),
         schedule: Schedule::new("0 3 * * *", "Europe/Berlin").unwrap(),
         keep: Some(BackupKeep {
@@ -60,6 +61,9 @@ fn each_mistake_is_one_error_with_its_key() {
         ("@, keep: {last: 0}", "keep: no snapshot would be kept"),
         ("@, keep: 7", "keep: expected a mapping"),
         ("@, max_pause: 0s", "max_pause: the limit is 0"),
+        ("@, point_in_time: true", "a duration such as 7d"),
+        ("@, point_in_time: 0s", "a duration such as 7d"),
+        ("@, point_in_time: 1d, dump: a", "remove dump"),
         ("@, befor: a", "did you mean before?"),
         (
             "@, dump: a, stop: true",

@@ -17,13 +17,15 @@ use api::proto::{DeployStackReply, RollbackStackRequest};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Volumes keep their data, and jobs such as migrations don't run again. The rollback is a new release. With --data, the volumes \
-return to the backups that `before_release: true` in x-backup has taken, and their present data is set aside.
+return to the backups that `before_release: true` in x-backup has taken, a database with `point_in_time` to the moment \
+before the next release, and their present data is set aside.
 
 Examples:
   clusterctl stack rollback shop
   clusterctl stack rollback --plan shop
   clusterctl stack rollback --to 7 shop
-  clusterctl stack rollback --data shop")]
+  clusterctl stack rollback --data shop
+  clusterctl stack rollback --data --at 14:31:50 shop")]
 pub struct Args {
     /// Number of the release [default: the one that ran before the last change]
     #[arg(long, value_name = "N")]
@@ -31,6 +33,9 @@ pub struct Args {
     /// Also return the volumes to their backups from before the next release; asks first
     #[arg(long)]
     data: bool,
+    /// Return to the release and the data of this time, such as 14:31:50 or 10m (ago); needs point_in_time in x-backup
+    #[arg(long, value_name = "TIME", requires = "data")]
+    at: Option<String>,
     /// Don't ask before --data replaces the data; needs the name of the stack
     #[arg(short, long, requires = "data", requires = "stack")]
     yes: bool,
@@ -66,6 +71,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         message: args.message.unwrap_or_default(),
         show_values: args.show_values,
         level: LEVEL,
+        at: args
+            .at
+            .map(|text| time::parse_time(&text, jiff::Timestamp::now()))
+            .transpose()?,
     };
     if args.data {
         level::require(client, LEVEL_0_5, "--data").await?;
@@ -79,7 +88,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .await
             .map_err(explained)?
             .into_inner();
-        describe_data(&planned);
+        describe_data(&planned, request.at.is_some());
         if !args.plan && !args.yes {
             eprint!(
                 "Return stack {name} and this data to release {}? [y/N] ",
@@ -118,13 +127,20 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 /// Prints what each volume loses.
-fn describe_data(planned: &DeployStackReply) {
+fn describe_data(planned: &DeployStackReply, has_time: bool) {
     for data in &planned.data {
         let ago = time::ago(data.taken_at, jiff::Timestamp::now());
+        let only = if has_time { "only " } else { "" };
+        let target = match data.replays {
+            true => format!("to {} ({ago})", time::format_timestamp(data.taken_at)),
+            false => format!(
+                "{only}to its backup of {ago} (snapshot {})",
+                short_snapshot(&data.snapshot)
+            ),
+        };
         screen::print(format_args!(
-            "Volume {} returns to its backup of {ago} (snapshot {}), and loses all changes since then.",
-            data.volume,
-            short_snapshot(&data.snapshot)
+            "Volume {} returns {target}, and loses all changes since then.",
+            data.volume
         ));
     }
     for name in &planned.kept_data {

@@ -116,6 +116,8 @@ pub struct State {
     overdue: bool,
     /// Time of the next attempt; `None` without a schedule.
     next_at: Option<i64>,
+    /// Time from which `point_in_time` has each second; `None` unless the archive is current.
+    archived_since: Option<i64>,
 }
 
 impl From<BackupState> for State {
@@ -129,6 +131,10 @@ impl From<BackupState> for State {
             failure: state.failure.map(|failure| failure.message),
             overdue: state.is_overdue,
             next_at: state.next_at,
+            archived_since: state
+                .archive
+                .filter(|archive| archive.trouble.is_empty())
+                .and_then(|archive| archive.since),
         }
     }
 }
@@ -145,6 +151,8 @@ pub fn column(nodes: &[OnNode]) -> String {
         format!("{age} (failing)")
     } else if states().any(|state| state.overdue) {
         format!("{age} (overdue)")
+    } else if states().all(|state| state.archived_since.is_some()) {
+        format!("{age}, and its log")
     } else {
         age
     }

@@ -45,11 +45,9 @@ pub async fn choose<T>(
         .parse()
         .ok()
         .and_then(|number: usize| copies.get(number.checked_sub(1)?));
-    request.snapshot.clone_from(
-        &chosen
-            .context("no copy was chosen, and nothing was changed")?
-            .id,
-    );
+    let chosen = chosen.context("no copy was chosen, and nothing was changed")?;
+    request.snapshot.clone_from(&chosen.id);
+    request.at = request.at.or(chosen.until.map(|until| until.0));
     Ok(call(Request::new(request)).await?.into_inner())
 }
 

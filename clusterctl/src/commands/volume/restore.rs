@@ -9,12 +9,13 @@ use crate::time;
 use anyhow::{Context, Result, bail};
 use api::message;
 use api::model::{
-    Command, Message, bin_origin, kept_origin, short_snapshot, split_slot, unnamed_slot,
+    Command, LATEST, LEVEL_0_5, Message, bin_origin, kept_origin, short_snapshot, split_slot,
+    unnamed_slot,
 };
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
 
-/// Restore a volume from a snapshot or the bin, or put a copy back that was set aside
+/// Restore a volume from a snapshot, a point in time or the bin, or put a copy back that was set aside
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes the files beside the volume while its services run, stops them, switches, and starts them again. The replaced data is \
@@ -23,6 +24,7 @@ are restored too. If the volume's node is down or removed, another node gets the
 
 Examples:
   clusterctl volume restore --from offsite blog_mysql-data
+  clusterctl volume restore --at 14:31:50 shop_db
   clusterctl volume restore --snapshot 4f1c9a2e --node node3 blog_mysql-data
   clusterctl volume restore --snapshot 4f1c9a2e --as yesterday blog_mysql-data
   clusterctl volume restore blog_mysql-data.aside-20260102-030405
@@ -35,6 +37,9 @@ pub struct Args {
     /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
+    /// Time for a database with point_in_time: 14:31:50 in this machine's zone, 10m (ago), 2026-01-02T14:31:50Z or latest
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
     /// Node that gets the files [default: the volume's, or else one that suits its services]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
@@ -51,7 +56,7 @@ pub struct Args {
     #[arg(short, long)]
     detach: bool,
     /// Undo the volume's restore in progress
-    #[arg(long, conflicts_with_all = ["from", "snapshot", "node", "new_name", "only", "copy", "detach"])]
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "at", "node", "new_name", "only", "copy", "detach"])]
     cancel: bool,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
@@ -77,6 +82,15 @@ struct Row<'a> {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let at = match args.at.as_deref() {
+        Some("latest") => Some(LATEST),
+        at => at
+            .map(|text| time::parse_time(text, jiff::Timestamp::now()))
+            .transpose()?,
+    };
+    if at.is_some() {
+        crate::commands::level::require(client, LEVEL_0_5, "--at").await?;
+    }
     let target = args.new_name.clone().unwrap_or_else(|| args.volume.clone());
     let place = super::place(client, target, args.node).await?;
     let request = RestoreVolumeRequest {
@@ -87,6 +101,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         new_name: args.new_name.unwrap_or_default(),
         only: args.only,
         copy: args.copy.unwrap_or_default(),
+        at,
     };
     let mut status = match args.cancel {
         true => client
@@ -161,6 +176,7 @@ pub fn outcome(status: &RestoreStatus) -> String {
         match short_snapshot(&state.snapshot) {
             "" if bin_origin(&state.source).is_some() => "the data that was removed at".to_owned(),
             "" => "the data that was set aside at".to_owned(),
+            _ if state.replays => "its archive, as of".to_owned(),
             id => format!("snapshot {id} of"),
         },
         time::format_timestamp(state.taken_at),

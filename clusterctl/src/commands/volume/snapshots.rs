@@ -1,13 +1,14 @@
 //! `clusterctl volume snapshots`
 
 use crate::client::Client;
-use crate::output::{self, FormatArg};
+use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::{Result, ensure};
 use api::model::Command;
-use api::model::short_snapshot;
+use api::model::{RestoreWindow, short_snapshot};
 use api::proto::{ListSnapshotsRequest, VolumeSnapshot};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// List the snapshots of volumes, the oldest first
 #[derive(Debug, clap::Args)]
@@ -61,24 +62,27 @@ pub struct Part {
     /// The snapshot has the output of a command in place of the files.
     pub dump: bool,
     empty: bool,
+    /// Times that `volume restore --at` reaches from this snapshot.
+    window: Option<RestoreWindow>,
 }
 
 impl From<VolumeSnapshot> for Row {
     fn from(snapshot: VolumeSnapshot) -> Self {
-        let parts = snapshot.parts.into_iter().map(|part| Part {
-            name: part.name,
-            copy: Some(part.copy).filter(|copy| !copy.is_empty()),
+        let parts = snapshot.parts.iter().map(|part| Part {
+            window: RestoreWindow::of(&snapshot, &part.name),
+            name: part.name.clone(),
+            copy: Some(part.copy.clone()).filter(|copy| !copy.is_empty()),
             dump: part.is_dump,
             empty: part.is_empty,
         });
         Self {
+            volumes: parts.collect(),
             id: snapshot.id,
             repository: snapshot.repository,
             taken_at: snapshot.at,
             cluster: snapshot.cluster,
             restored_at: snapshot.restored_at,
             node: snapshot.hostname,
-            volumes: parts.collect(),
             files: snapshot.files,
             bytes: snapshot.bytes,
             bytes_added: snapshot.bytes_added,
@@ -95,6 +99,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         repository: args.from.unwrap_or_default(),
     };
     let reply = client.uploads().list_snapshots(request).await?.into_inner();
+    let windows = windows(&reply.snapshots);
     let rows: Vec<Row> = reply.snapshots.into_iter().map(Into::into).collect();
     if args.quiet {
         let mut ids = rows.iter().map(|row| short_snapshot(&row.id));
@@ -111,6 +116,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             "VOLUMES",
         ];
         output::list(args.format.format, &rows, &header, columns)?;
+        if matches!(args.format.format, Format::Table) {
+            windows.iter().for_each(crate::screen::print);
+        }
     }
     let troubles = reply.troubles.join("; ");
     ensure!(troubles.is_empty(), "the list is incomplete: {troubles}");
@@ -121,6 +129,46 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Returns a line for each span of time to which a database can return.
+fn windows(snapshots: &[VolumeSnapshot]) -> Vec<String> {
+    let mut bases: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for snapshot in snapshots {
+        for part in snapshot.parts.iter().filter(|part| part.log.is_some()) {
+            bases
+                .entry((
+                    &part.name,
+                    &part.copy,
+                    &snapshot.repository,
+                    &snapshot.cluster,
+                ))
+                .or_default()
+                .push(snapshot.clone());
+        }
+    }
+    let mut lines = Vec::new();
+    for ((name, copy, repository, cluster), own) in &bases {
+        let which = match bases.keys().filter(|other| other.0 == *name).count() {
+            1 => String::new(),
+            _ => format!(
+                " ({})",
+                format!(
+                    "{copy} in {repository}, cluster {}",
+                    output::short_id(cluster)
+                )
+                .trim()
+            ),
+        };
+        let line = |window: &RestoreWindow| {
+            api::text::printable(&format!(
+                "{name}{which} can return to any second {}.",
+                window.text()
+            ))
+        };
+        lines.extend(RestoreWindow::all(own, name).iter().map(line));
+    }
+    lines
 }
 
 fn columns(row: &Row) -> Vec<String> {

@@ -55,6 +55,9 @@ impl Plan {
                     .problems
                     .push(message!("before_release: {OLD_MANAGER}"));
             }
+            if policy.is_archived() && self.state.level() < api::model::LEVEL_0_5 {
+                return self.problems.push(message!("point_in_time: {OLD_MANAGER}"));
+            }
             if policy.standby.is_some_and(|standby| !standby.is_valid()) {
                 let problem = format!("volume {name}: a number in x-standby is out of range");
                 return self.problems.push(problem.into());

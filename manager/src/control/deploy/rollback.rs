@@ -27,6 +27,8 @@ pub struct Rollback<'a> {
     pub show_values: bool,
     /// The volumes return to the restore point after that release.
     pub with_data: bool,
+    /// The data of a named time, in place of that restore point.
+    pub data: Option<Vec<ReleaseData>>,
 }
 
 /// Returns the transaction that restores a release, and its description with the details of each change.
@@ -48,7 +50,11 @@ pub fn rollback(
         true if state.level() < LEVEL_0_5 => {
             return Err(Refusal::first(format!("--data: {OLD_MANAGER}")));
         }
-        true => point.map_err(Refusal::first)?,
+        true => request
+            .data
+            .clone()
+            .map_or(point, Ok)
+            .map_err(Refusal::first)?,
         false => {
             let note = message!(
                 "The volumes keep their present data.";
@@ -63,8 +69,10 @@ pub fn rollback(
     };
     if request.with_data {
         plan.reply.data = data.iter().map(Into::into).collect();
-        plan.reply
-            .add_remarks(restore_point::newer_backups(state, name, &data));
+        if request.data.is_none() {
+            plan.reply
+                .add_remarks(restore_point::newer_backups(state, name, &data));
+        }
     }
     if release.result == ReleaseResult::Failed {
         let note = format!("release {} failed: {}", release.number, release.reason);
@@ -126,10 +134,10 @@ fn data_changes(restored: &[ReleaseData], kept: &[String]) -> Vec<StackChange> {
         let data = SettingChange {
             setting: "data".into(),
             old: Some("present".into()),
-            new: Some(format!(
-                "snapshot {} of {at:.0}",
-                short_snapshot(&it.snapshot)
-            )),
+            new: Some(match it.replays {
+                true => format!("as of {at:.0}"),
+                false => format!("snapshot {} of {at:.0}", short_snapshot(&it.snapshot)),
+            }),
         };
         volume(&it.volume, Action::Changed, vec![data])
     });

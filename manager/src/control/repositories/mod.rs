@@ -3,9 +3,11 @@
 //! - Calls: `objects` (create, update, list, remove), `upkeep` (check, prune), `backup`, `snapshots` and `restore`. For the whole
 //!   cluster: `resume`.
 //! - Pure: `restore_plan` chooses snapshot, copies and node, and `put_back` copies that were set aside.
+//! - `point_in_time` chooses the bases from which databases return to a time.
 
 pub(super) mod backup;
 pub(super) mod objects;
+pub(super) mod point_in_time;
 pub(super) mod put_back;
 pub(super) mod restore;
 pub(super) mod restore_plan;

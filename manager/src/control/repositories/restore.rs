@@ -1,12 +1,12 @@
 //! Starts, shows and cancels restores of volumes.
 
-use super::{find, put_back, repository_for, restore_plan, snapshots};
+use super::{find, point_in_time, put_back, repository_for, restore_plan, snapshots};
 use crate::control::volumes::bin;
 use crate::control::{Change, Control, lookup, volumes};
 use crate::findings::backups::restore_wait;
 use crate::jobs::restores::{RestoreProgress, undo_switch};
 use crate::refusal::Refusal;
-use api::model::{Message, RestoreStep, VolumeRestore, bin_origin, data_title};
+use api::model::{LATEST, Message, RestoreStep, VolumeRestore, bin_origin, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
 use api::state::State;
 use api::wire::Marked;
@@ -29,7 +29,8 @@ async fn consider_bin(
         control.wait_until(REPORT_TIMEOUT, is_reported).await;
     }
     let state = control.read(State::clone).await?;
-    let is_open = request.repository.is_empty() && request.snapshot.is_empty();
+    let is_open =
+        request.repository.is_empty() && request.snapshot.is_empty() && request.at.is_none();
     let Some((_, name)) = bin::newest(&state, &request.name).filter(|_| is_open) else {
         return Ok(None);
     };
@@ -56,6 +57,13 @@ pub async fn start(
 ) -> Result<RestoreStatus, Status> {
     let remark = consider_bin(control, &mut request).await?;
     let origin = put_back::origin(&request);
+    if let Some(origin) = origin.filter(|_| request.at.is_some()) {
+        return Err(Refusal::invalid(format!(
+            "{} has only the files of one moment; give --at the name {origin}",
+            request.name
+        ))
+        .into());
+    }
     let target = origin.unwrap_or_else(|| restore_plan::target(&request));
     // The same command follows a restore that is in progress.
     let is_same = |state: &State| {
@@ -75,11 +83,24 @@ pub async fn start(
         let chosen =
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
         let repository = control.local.handle.read(chosen)?;
-        let snapshots = snapshots::read(control, &repository, &request.name).await?;
-        let chosen = restore_plan::settled(control, &request, &snapshots)?;
+        crate::jobs::archives::refresh(control, &request.name).await;
+        let mut snapshots = snapshots::read(control, &repository, &request.name).await?;
+        if let Some(at) = request.at.filter(|at| *at != LATEST) {
+            snapshots =
+                control.read_own(|state| point_in_time::bases(state, &request, &snapshots, at))?;
+        }
+        let (chosen, end) = restore_plan::settled(control, &request, &snapshots)?;
+        let at = if request.at == Some(LATEST) {
+            chosen.log_end(&request.name)
+        } else {
+            request.at.or(end)
+        };
+        point_in_time::check_end(chosen, &request.name, at)?;
+        let is_latest = request.at.is_none() && at.is_some();
         // The user has seen this choice, whatever changes meanwhile.
         let request = RestoreVolumeRequest {
             snapshot: chosen.id.clone(),
+            at,
             ..request.clone()
         };
         let begin = |state: &State, _| {
@@ -89,6 +110,7 @@ pub async fn start(
             Ok(Change { ops, answer })
         };
         notes = control.change(begin).await?;
+        notes.extend(is_latest.then(|| api::message!("this restores the newest archived commits"; "to undo a mistake, add --at with a time before it")));
     }
     notes.extend(remark);
     let started = control
@@ -106,6 +128,9 @@ fn repeats(state: &State, request: &RestoreVolumeRequest, restore: &VolumeRestor
     let is_its_node = || lookup::node(state, &request.node).is_ok_and(|node| node.id == restore.to);
     restore.source == request.name
         && restore.snapshot.starts_with(&request.snapshot)
+        && request
+            .at
+            .is_none_or(|at| restore.replays && [LATEST, restore.taken_at.0].contains(&at))
         && request.copy.is_empty()
         && (request.repository.is_empty() || request.repository == restore.repository)
         && (request.node.is_empty() || is_its_node())

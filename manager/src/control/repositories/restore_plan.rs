@@ -2,7 +2,7 @@
 
 use super::snapshots;
 use crate::control::{Control, lookup, validate, volumes};
-use crate::leader::repositories::able_node;
+use crate::leader::repositories::{able_node, check_archives};
 use crate::refusal::Refusal;
 use api::model::{
     Availability, ClusterVolume, CopyId, CopyState, Doubt, Message, Node, NodeId, NodeState,
@@ -71,12 +71,12 @@ pub fn begin(
     start(&planner, (snapshot, from), &sources, notes, ids)
 }
 
-/// Returns the snapshot that a request names, or else the best one. In doubt, the user is asked or warned.
+/// Returns the snapshot that a request names, or else the best one with the end of its log. In doubt, the user is asked or warned.
 pub(super) fn settled<'s>(
     control: &Control,
     request: &RestoreVolumeRequest,
     snapshots: &'s [VolumeSnapshot],
-) -> Result<&'s VolumeSnapshot, Status> {
+) -> Result<(&'s VolumeSnapshot, Option<i64>), Status> {
     let (name, title) = (&request.name, data_title(&request.name));
     let (chosen, ranking) = control.read_own(|state| choose(state, request, snapshots))?;
     let needs_user = |doubt: &Doubt| match control.in_doubt {
@@ -98,7 +98,10 @@ pub(super) fn settled<'s>(
         ));
     }
     control.settle(name, &ranking.to_message(&title))?;
-    Ok(chosen)
+    Ok((
+        chosen,
+        ranking.copies.first().and_then(|best| Some(best.until?.0)),
+    ))
 }
 
 /// Returns the snapshot that a request names, or else the best one with its ranking.
@@ -131,12 +134,17 @@ pub(super) fn start(
         let on = |node| copies.iter().find(|(_, copy)| Some(copy.node) == node);
         let only = copies.first().filter(|_| copies.len() == 1);
         let own = on(Some(to.id)).or(on(from)).or(only);
+        let until = planner
+            .request
+            .at
+            .filter(|_| *source == planner.request.name);
         volume.last_restore = Some(VolumeRestore {
             id,
             copy: CopyId(ids()),
             repository: snapshot.repository.clone(),
             snapshot: snapshot.id.clone(),
-            taken_at: Timestamp(snapshot.at),
+            taken_at: Timestamp(until.unwrap_or(snapshot.at)),
+            replays: until.is_some(),
             source: source.clone(),
             from: own.map(|(_, copy)| copy.node),
             to: to.id,
@@ -182,6 +190,9 @@ pub fn for_rollback(
             };
             if let Some(restore) = &mut volume.last_restore {
                 restore.stack.clone_from(&release.stack);
+                if let Some(own) = parts.iter().find(|part| part.volume == volume.name) {
+                    (restore.taken_at, restore.replays) = (own.taken_at, own.replays);
+                }
                 parts
                     .iter_mut()
                     .for_each(|it| it.restore = Some(restore.id));
@@ -452,17 +463,21 @@ impl<'a> Planner<'a> {
             }
             !is_alone && problems.is_empty() && self.are_tied(name, other)
         };
+        let moment = match self.request.at {
+            Some(_) => format!("the backup of {}", api::text::format_timestamp(snapshot.at)),
+            None => "the same moment".into(),
+        };
         for other in others.extract_if(.., comes_along) {
             sources.insert(other.to_owned(), other.to_owned());
             notes.push(message!(
-                "{} goes back to the same moment, because it is used together with {name}", data_title(other);
+                "{} goes back to {moment}, because it is used together with {name}", data_title(other);
                 "--only leaves it as it is"
             ));
         }
         let id = short_snapshot(&snapshot.id);
         notes.extend(others.iter().map(|other| {
             message!(
-                "the snapshot also has {} from the same moment, which is not restored", data_title(other);
+                "the snapshot also has {} from {moment}, which is not restored", data_title(other);
                 "{command} does that" => volume_restore_only(&id, &other)
             )
         }));
@@ -521,6 +536,7 @@ impl<'a> Planner<'a> {
                         }),
                         !others.contains(&node.id),
                         restores::obstacle(state, guides, node).is_some(),
+                        self.request.at.is_some() && check_archives(state, [node.id]).is_err(),
                         node.spec.availability != Availability::Active,
                         guides.is_empty() && node.spec.role != Role::Manager,
                         node.description.low_disk_bytes.is_some(),

@@ -6,8 +6,8 @@ use crate::control::{Change, Control, lookup};
 use crate::leader::repositories::{able_node, cluster_of};
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, DataCopy, Message, NodeId,
-    RestoreStep, Service, Timestamp, VolumeRestore, data_title,
+    Availability, AwaitedCopy, ClusterVolume, Command, CopyId, CopyState, DataCopy, Message,
+    NodeId, RestoreStep, Service, Timestamp, VolumeRestore, data_title,
 };
 use api::proto::{RemainingRestores, ResumeRestoreRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -127,12 +127,14 @@ fn start(
     let snapshot = snapshot_of(state, (name, awaited), listings);
     let lost = awaited.from.and_then(|from| volume.copy_on(from));
     if let Some(choice) = lost.and_then(|lost| standby_choice(state, volume, lost)) {
-        let backup = snapshot.ok().map(snapshots::title);
+        let backup = snapshot
+            .ok()
+            .map(|(snapshot, _)| snapshots::title(snapshot));
         let backup = backup
             .map(|title| advice!("{command} takes {title} instead" => volume_restore(None, &name)));
         return Err(choice.and(backup.unwrap_or_default()));
     }
-    let snapshot = snapshot?;
+    let (snapshot, until) = snapshot?;
     let (group, services) = group(observed, name, &awaited.hostname);
     let to = node_for(state, observed, (name, awaited), (&group, &services))?;
     for other in observed
@@ -153,7 +155,8 @@ fn start(
                 copy: CopyId(ids()),
                 repository: snapshot.repository.clone(),
                 snapshot: snapshot.id.clone(),
-                taken_at: Timestamp(snapshot.at),
+                taken_at: Timestamp(until.unwrap_or(snapshot.at)),
+                replays: until.is_some(),
                 source: name.to_owned(),
                 from: awaited.from,
                 to,
@@ -168,11 +171,12 @@ fn start(
 }
 
 /// Returns the best snapshot of a copy in all repositories, unless that is in doubt, or the one that should have it can't be read.
+/// Also returns the end of its archived log.
 fn snapshot_of<'l>(
     state: &State,
     (name, awaited): (&str, &AwaitedCopy),
     listings: &'l Listings,
-) -> Result<&'l VolumeSnapshot, Message> {
+) -> Result<(&'l VolumeSnapshot, Option<i64>), Message> {
     if awaited.repository.is_empty() {
         return Err("it has no backup".into());
     }
@@ -210,16 +214,22 @@ fn snapshot_of<'l>(
                 .filter_map(listed)
                 .map(snapshots::title),
         );
+        let command = match ranking.candidates().iter().any(DataCopy::has_log) {
+            true => Command::volume_restore_at(None, Some("ID"), "latest", name),
+            false => Command::volume_restore_snapshot(None, "ID", name),
+        };
         return Err(message!(
             "{reason}it has {}", titles.join(", and ");
-            "choose with {command}" => volume_restore_snapshot(None, "ID", &name)
+            "choose with {command}" => command
         ));
     }
     let best = ranking.copies.first().and_then(listed);
     let best =
         best.ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))?;
+    let until = ranking.copies.first().and_then(|best| Some(best.until?.0));
+    super::point_in_time::check_end(best, name, until).map_err(|refusal| refusal.text)?;
     match snapshots::part(best, name).is_some_and(|part| part.is_dump) {
-        false => Ok(best),
+        false => Ok((best, until)),
         true => Err(message!(
             "its backup is a dump";
             "run {command}," => restore_empty(&name)

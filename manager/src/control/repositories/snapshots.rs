@@ -19,6 +19,7 @@ use api::text::printable;
 use api::{advice, message, warning};
 use futures_util::{StreamExt, TryStreamExt};
 use rpc::messages::refusal;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::{Code, Status};
 
@@ -38,11 +39,36 @@ pub(super) fn ranked<'s>(
     snapshots: impl Iterator<Item = &'s VolumeSnapshot>,
 ) -> Ranking {
     let generation = |it| generation(state, it).and_then(|number| u32::try_from(number).ok());
-    let copies = snapshots.filter_map(|it| DataCopy::of_snapshot(it, name, generation(it)));
-    rank(
-        copies.collect(),
-        of.map(|(volume, copy)| volume.line(copy)).as_ref(),
-    )
+    let (all, line) = (
+        Vec::from_iter(snapshots),
+        of.map(|(volume, copy)| volume.line(copy)),
+    );
+    // The end of an archive belongs to its last base.
+    let last_bases = BTreeMap::from_iter(
+        all.iter()
+            .filter_map(|base| Some((&base.log(name)?.archive, &base.id))),
+    );
+    let mut copies = Vec::from_iter(
+        all.iter()
+            .filter_map(|it| DataCopy::of_snapshot(it, name, generation(it))),
+    );
+    // A restored volume without a backup of its own continues from the time that the user has chosen.
+    let unsaved = line.as_ref().filter(|line| {
+        copies
+            .iter()
+            .all(|copy| copy.descent.line != line.start.line)
+    });
+    for copy in &mut copies {
+        copy.until = match unsaved.and_then(|line| line.origin.as_ref()) {
+            Some(origin) if origin.snapshot == copy.id => {
+                copy.until.and(Some(origin.at)).filter(|at| *at > copy.at)
+            }
+            _ => copy
+                .until
+                .filter(|_| last_bases.values().any(|id| **id == copy.id)),
+        };
+    }
+    rank(copies, line.as_ref())
 }
 
 /// Ranks the copies of a volume that the state knows together with the other snapshots in the repository of its last backup.
@@ -149,7 +175,7 @@ pub async fn read_dump(
             ),
         ));
     }
-    let snapshot = restore_plan::settled(control, &request, &dumps)?;
+    let (snapshot, _) = restore_plan::settled(control, &request, &dumps)?;
     if matches!(request.snapshot.as_str(), "" | "latest") {
         control
             .remarks()
@@ -223,6 +249,22 @@ pub async fn list(control: &Control, request: ListSnapshotsRequest) -> Result<Sn
             Err(status) => reply.troubles.push(printable(status.message())),
         }
     }
+    control
+        .local
+        .handle
+        .read(|state| mark_growing(state, &mut reply.snapshots));
     reply.snapshots.sort_by_key(|snapshot| snapshot.at);
     Ok(reply)
+}
+
+/// Marks the logs that have no gap, and that a node keeps current. An idle database uploads nothing for minutes.
+fn mark_growing(state: &State, snapshots: &mut [VolumeSnapshot]) {
+    let growing = crate::findings::archives::growing(state);
+    for log in snapshots
+        .iter_mut()
+        .flat_map(|snapshot| &mut snapshot.parts)
+        .flat_map(|part| &mut part.log)
+    {
+        log.is_growing = log.until == log.last && growing.contains(&log.archive);
+    }
 }

@@ -59,6 +59,7 @@ pub async fn prune(
         };
         let call = session.client.prune(prune).await;
         let report = session.follow(call, show).await?;
+        crate::jobs::archives::refresh(&own, "").await;
         let removed = report.pruned.clone().unwrap_or_default().removed;
         let note = |state: &State, now| {
             let ops = after_prune(state, &request, &removed, now);

@@ -341,6 +341,7 @@ fn losses() -> Scenes {
                     step: RestoreStep::Switching,
                     stack: String::new(),
                     is_filled: false,
+                    replays: false,
                     message: "no space left on device".into(),
                 });
             }),

@@ -8,15 +8,15 @@ use crate::refusal::Refusal;
 use api::convert::id_bytes;
 use api::message;
 use api::model::{
-    BackupOptions, CopyKind, DataCopy, Descent, Message, NodeId, Repository, Timestamp,
+    BackupOptions, CopyKind, DataCopy, Descent, Message, NodeId, Release, Repository, Timestamp,
     VolumeBackup, data_title,
 };
-use api::proto::{RepositoryReport, SaveRequest, SnapshotPart};
+use api::proto::{ArchivedPart, RepositoryReport, SaveRequest, SnapshotPart};
 use api::state::State;
 use api::text::printable;
 use rpc::auth::Principal;
 use scheduler::volumes::backups::{self, Parts, Run};
-use scheduler::volumes::{Observed, observe, put};
+use scheduler::volumes::{Observed, archives, observe, put};
 
 use std::sync::Arc;
 use tonic::Status;
@@ -83,6 +83,24 @@ impl Backup {
             "" => name.to_owned(),
             copy => format!("{name}@{copy}"),
         };
+        let archived = parts
+            .copies
+            .keys()
+            .map(String::as_str)
+            .chain([name])
+            .filter_map(|name| {
+                let policy = archives::policy(state, name)
+                    .filter(|policy| policy.repository == repository.name)?;
+                Some(ArchivedPart {
+                    name: name.into(),
+                    window_ms: policy.point_in_time_ms?,
+                    images: archives::images(state, observed, name),
+                })
+            });
+        let archived = Vec::from_iter(archived);
+        let points = state
+            .records::<Release>()
+            .flat_map(|release| &release.content.data);
         let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
         let descent = |name: &str| {
             let volume = observed.volumes.get(name)?;
@@ -102,6 +120,11 @@ impl Backup {
             request: SaveRequest {
                 cluster: cluster_of(state),
                 series,
+                archived,
+                restore_points: points
+                    .filter(|point| point.replays)
+                    .map(Into::into)
+                    .collect(),
                 parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {
                     descent: descent(&name),
                     name,

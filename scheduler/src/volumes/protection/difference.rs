@@ -158,6 +158,7 @@ pub fn difference<'a>(
             let mut old = Protection {
                 backup: policy.backup.as_ref(),
                 standby: policy.standby,
+                is_archived: policy.is_archived(),
                 ..Protection::default()
             };
             // Only a service that is leaving could fail over until now. Separate copies end the standbys themselves.
@@ -241,6 +242,8 @@ fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<
             Kind::NoBackup,
             format!("{title} gets no more backups{}", reason.unwrap_or_default()),
         ));
+    } else if old.is_archived && !new.is_archived {
+        found.push((Kind::NoArchive, format!("the log of {title} is no longer archived, so it can return only to its snapshots from now on")));
     }
     let is_automatic = |it: &Protection<'_>| {
         it.standby

@@ -140,6 +140,8 @@ pub enum Fate {
     },
     /// A backup has the data of this time.
     Backup(Timestamp),
+    /// An archive has all but the last seconds.
+    Archive,
     /// No other machine has the data.
     Lost,
 }
@@ -194,9 +196,13 @@ pub fn fate(
             Some(&volume.line(copy)),
         )
         .copies;
-        backups
-            .first()
-            .map_or(Fate::Lost, |best| Fate::Backup(best.at))
+        backups.first().map_or(Fate::Lost, |best| {
+            if best.is_following {
+                Fate::Archive
+            } else {
+                Fate::Backup(best.at)
+            }
+        })
     })
 }
 

@@ -77,6 +77,7 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
             service.is_some_and(|service| crate::exposure::is_open(&service.spec, change))
         }
         Kind::NoBackup => written.is_some_and(|it| it.backup.is_none() && !it.is_waived),
+        Kind::NoArchive => written.is_some_and(|data| !data.is_archived && !data.is_waived),
         Kind::NoStandby => written.is_some_and(|it| it.standby.is_none()),
         Kind::NoFailover => written.is_some_and(|it| {
             it.standby.is_some_and(|policy| {

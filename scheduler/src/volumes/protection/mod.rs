@@ -60,6 +60,8 @@ pub struct Protection<'a> {
     pub backup_problem: Option<String>,
     /// Volume whose backups will include the data, once a task has created it.
     pub backup_awaits: Option<String>,
+    /// Its own policy has `point_in_time`.
+    pub is_archived: bool,
     /// The user has written `x-backup: false`.
     pub is_waived: bool,
     /// Policy of the standbys that include the data.
@@ -105,6 +107,7 @@ pub fn protection<'a>(
         let mut covered = BTreeSet::from([name.clone()]);
         if let Some(own) = all.get_mut(name) {
             own.is_waived = policy.skips_backup;
+            own.is_archived = policy.is_archived();
             if policy.standby.is_some() {
                 let has_data =
                     volume.filter(|it| it.copies.iter().any(|copy| copy.state.holds_data()));

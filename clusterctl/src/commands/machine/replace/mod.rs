@@ -360,7 +360,9 @@ async fn continue_volumes(
         };
         let command = match source {
             Source::Standby { node, .. } => Command::volume_promote(Some(node), name),
-            Source::Backup { repository, .. } => Command::volume_restore_from(repository, name),
+            Source::Archive { repository } | Source::Backup { repository, .. } => {
+                Command::volume_restore_from(repository, name)
+            }
             Source::Nothing => Command::volume_forget(None, name),
             // The diagnosis has the steps for a dump.
             Source::Dump { .. } | Source::Unused => continue,

@@ -10,6 +10,9 @@ use std::fmt;
 /// In the order in which they are used: a promotion or a restore takes the other volumes of its services along.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
+    Archive {
+        repository: String,
+    },
     Standby {
         node: String,
         taken_at: i64,
@@ -31,6 +34,10 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ago = |at: &i64| time::ago(*at, jiff::Timestamp::now());
         match self {
+            Self::Archive { repository } => write!(
+                f,
+                "continues from its archive in {repository}, which lacks only the last seconds"
+            ),
             Self::Standby { node, taken_at } => {
                 write!(
                     f,
@@ -117,6 +124,9 @@ fn source(on: &OnNode, lost: &[String]) -> Source {
             taken_at: best.at,
         },
         CopyKind::Dump => Source::Dump { taken_at: best.at },
+        CopyKind::Snapshot if best.is_following => Source::Archive {
+            repository: best.repository.clone(),
+        },
         CopyKind::Snapshot => Source::Backup {
             repository: best.repository.clone(),
             taken_at: best.at,

@@ -1,0 +1,93 @@
+//! Folds the pieces of an archive each hour, and finds out from which of its bases the log is whole.
+
+use super::Archive;
+use crate::repositories::link::Reporter;
+use crate::repositories::snapshots::{describe, path_of};
+use api::model::{RestoreWindow, Timestamp};
+use repository::{Fold, List};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::Status;
+
+const FOLD_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Weight of the pieces that are worth a fold: one with log, or a day of empty ones.
+pub(super) const FOLD_WEIGHT: u32 = 288;
+const RETRY: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped.
+pub(super) async fn run(archive: &Archive) {
+    let mut fold_at = Instant::now() + FOLD_INTERVAL;
+    archive.examine.notify_one();
+    loop {
+        tokio::select! {
+            () = archive.examine.notified() => {}
+            () = sleep_until(fold_at) => {
+                fold_at = Instant::now() + FOLD_INTERVAL;
+                if archive.unfolded.load(Ordering::Relaxed) < FOLD_WEIGHT {
+                    continue;
+                }
+                fold(archive).await;
+            }
+        }
+        // The shipper reports a repository that fails.
+        while examine(archive).await.is_err() {
+            sleep(RETRY).await;
+        }
+    }
+}
+
+async fn fold(archive: &Archive) {
+    let _alone = archive.folding.lock().await;
+    archive.unfolded.store(0, Ordering::Relaxed);
+    let fold = Fold {
+        cluster: archive.cluster.clone(),
+        path: path_of(&archive.name),
+    };
+    if let Err(status) = archive.link().run(fold, &Reporter::unobserved()).await {
+        archive.unfolded.store(FOLD_WEIGHT, Ordering::Relaxed);
+        tracing::warn!(
+            volume = archive.name,
+            reason = status.message(),
+            "can't fold the archived log into a snapshot"
+        );
+    }
+}
+
+/// Reports the bases that reach the end of the log. Marks the archive as broken if it has lost them.
+async fn examine(archive: &Archive) -> Result<(), Status> {
+    let (known, path) = (archive.report.borrow().clone(), path_of(&archive.name));
+    if known.id.is_empty() {
+        return Ok(());
+    }
+    // A listing of a folder may miss a piece that is written meanwhile.
+    for _ in 0..2 {
+        let mut bases = archive
+            .link()
+            .ask(List {
+                path: Some(path.clone()),
+                ..List::default()
+            })
+            .await?;
+        bases.retain(|base| {
+            base.logs
+                .get(&path)
+                .is_some_and(|log| log.archive == known.id)
+        });
+        if bases.is_empty() && known.base.is_empty() {
+            return Ok(());
+        }
+        bases.retain(|base| base.logs[&path].is_whole);
+        if let Some((first, last)) = bases.first().zip(bases.last()) {
+            let since = RestoreWindow::first_second(&describe(first));
+            archive.note(|report| {
+                if report.id == known.id {
+                    (report.base, report.since) = (last.id.clone(), Some(Timestamp(since)));
+                }
+            });
+            return Ok(());
+        }
+    }
+    archive.broken.send_replace(known.id);
+    Ok(())
+}

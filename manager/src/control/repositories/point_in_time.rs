@@ -1,0 +1,163 @@
+//! Chooses the bases from which databases return to a time. Pure, except [`of_stack`].
+
+use super::{repository_for, restore_plan, snapshots};
+use crate::control::Control;
+use crate::jobs::archives::refresh;
+use crate::leader::repositories::{cluster_of, generation};
+use crate::refusal::Refusal;
+use api::model::{
+    ReleaseData, RestoreWindow, Timestamp, data_title, nearest_times, short_snapshot,
+};
+use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
+use api::state::State;
+use api::text::format_timestamp;
+use api::{advice, message};
+use scheduler::volumes::{archives, backups, observe};
+use std::collections::BTreeMap;
+use tonic::Status;
+
+fn reaches(base: &VolumeSnapshot, name: &str, at: i64) -> bool {
+    base.log(name)
+        .is_some_and(|log| (base.frozen_at()..=log.until).contains(&at))
+}
+
+/// Returns the last base of each archive that has a time. `all` are the volume's snapshots, the oldest first.
+pub(super) fn bases(
+    state: &State,
+    request: &RestoreVolumeRequest,
+    all: &[VolumeSnapshot],
+    at: i64,
+) -> Result<Vec<VolumeSnapshot>, Refusal> {
+    let (name, cluster) = (&request.name, cluster_of(state));
+    let (title, time) = (data_title(name), format_timestamp(at));
+    let named = Some(&request.snapshot).filter(|id| !matches!(id.as_str(), "" | "latest"));
+    // Another cluster may have a volume of the same name.
+    let has_own = all.iter().any(|snapshot| snapshot.cluster == cluster);
+    let is_meant = |snapshot: &VolumeSnapshot| {
+        named.map_or(!has_own || snapshot.cluster == cluster, |id| {
+            snapshot.id.starts_with(id)
+        })
+    };
+    let bases = all.iter().filter(|snapshot| snapshot.log(name).is_some());
+    let (meant, others): (Vec<_>, Vec<_>) = bases.cloned().partition(is_meant);
+    let reaching = meant.iter().filter(|base| reaches(base, name, at));
+    let last =
+        BTreeMap::from_iter(reaching.filter_map(|base| Some((&base.log(name)?.archive, base))));
+    if !last.is_empty() {
+        return Ok(last.into_values().cloned().collect());
+    }
+    let other = others
+        .iter()
+        .rfind(|base| reaches(base, name, at))
+        .map(|base| {
+            let of = if base.cluster == cluster {
+                ""
+            } else {
+                ", which is from another cluster"
+            };
+            advice!(
+                "that time works with --snapshot {}{of}",
+                short_snapshot(&base.id)
+            )
+        });
+    let cause = match named {
+        _ if !meant.is_empty() => {
+            message!("the archive of {title} doesn't reach {time}"; "{}", nearest_times(&meant, name, at))
+        }
+        Some(id) => {
+            message!("{title} has no snapshot {id:?} with an archived log"; "see {command}" => volume_snapshots(Some(name)))
+        }
+        None => message!(
+            "{title} has no archived log, which needs point_in_time in x-backup and a first backup";
+            "choose a --snapshot from {command}" => volume_snapshots(Some(name))
+        ),
+    };
+    Err(Refusal::first(cause.and(other.unwrap_or_default())))
+}
+
+/// Refuses to restore the end of an archive if a gap precedes it.
+pub(super) fn check_end(
+    base: &VolumeSnapshot,
+    name: &str,
+    end: Option<i64>,
+) -> Result<(), Refusal> {
+    if end.is_none_or(|end| reaches(base, name, end)) {
+        return Ok(());
+    }
+    let cause = message!(
+        "the archived log of {} has a gap, so its last commits can't be restored",
+        data_title(name)
+    );
+    Err(Refusal::first(cause.and(
+        match RestoreWindow::of(base, name) {
+            Some(window) => advice!(
+                "for the nearest time that works, give `volume restore` the option --at {}",
+                format_timestamp(window.until)
+            ),
+            None => advice!(
+                "for the last backup, give `volume restore` the option --snapshot {}",
+                short_snapshot(&base.id)
+            ),
+        },
+    )))
+}
+
+/// Returns the data of a stack at a time: that second of each database, and the last snapshot before it of each other volume.
+pub(in crate::control) async fn of_stack(
+    control: &Control,
+    stack: &str,
+    at: i64,
+) -> Result<Vec<ReleaseData>, Status> {
+    let (state, mut data) = (control.read(State::clone).await?, Vec::new());
+    for name in saved_volumes(&state, stack) {
+        let repository = repository_for(&state, "", &name, "x-backup")?;
+        refresh(control, &name).await;
+        let mut all = snapshots::read(control, &repository, &name).await?;
+        all.retain(|snapshot| generation(&state, snapshot).is_some());
+        let replays = archives::policy(&state, &name).is_some()
+            || all.iter().any(|base| reaches(base, &name, at));
+        let request = RestoreVolumeRequest {
+            name,
+            ..RestoreVolumeRequest::default()
+        };
+        let has_files = |snapshot: &VolumeSnapshot| {
+            snapshots::part(snapshot, &request.name).is_some_and(|part| !part.is_dump)
+        };
+        let chosen = match replays {
+            true => Some(
+                restore_plan::choose(&state, &request, &bases(&state, &request, &all, at)?)?
+                    .0
+                    .clone(),
+            ),
+            false => all
+                .into_iter()
+                .rfind(|snapshot| snapshot.at <= at && has_files(snapshot)),
+        };
+        data.extend(chosen.map(|snapshot| ReleaseData {
+            volume: request.name,
+            repository: snapshot.repository,
+            snapshot: snapshot.id,
+            taken_at: Timestamp(if replays { at } else { snapshot.at }),
+            replays,
+            ..ReleaseData::default()
+        }));
+    }
+    match data.iter().any(|volume| volume.replays) {
+        true => Ok(data),
+        false => Err(Refusal::first(
+            message!("no volume of stack {stack} has point_in_time in x-backup"; "leave --at out"),
+        )
+        .into()),
+    }
+}
+
+/// Returns the volumes that a stack writes, and that have a backup or an archive.
+fn saved_volumes(state: &State, stack: &str) -> Vec<String> {
+    let observed = observe(state);
+    let saved = observed.volumes.values().filter(|volume| {
+        let mut writers = backups::writers(&observed, &volume.name).into_iter();
+        !volume.backups.is_empty()
+            && writers.any(|service| service.spec.stack.as_deref() == Some(stack))
+    });
+    saved.map(|volume| volume.name.clone()).collect()
+}

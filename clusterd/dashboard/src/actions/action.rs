@@ -15,10 +15,13 @@ pub(super) enum Verb {
     Activate,
     Move,
     BackUp,
+    /// Restore of a snapshot.
+    Restore,
+    RestoreAt,
 }
 
 impl Verb {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Scale,
         Self::Restart,
         Self::Rollback,
@@ -27,6 +30,8 @@ impl Verb {
         Self::Activate,
         Self::Move,
         Self::BackUp,
+        Self::Restore,
+        Self::RestoreAt,
     ];
 
     /// Returns the value of the field `do`.
@@ -40,6 +45,8 @@ impl Verb {
             Self::Activate => "activate",
             Self::Move => "move",
             Self::BackUp => "backup",
+            Self::Restore => "restore",
+            Self::RestoreAt => "restore-at",
         }
     }
 }
@@ -49,9 +56,9 @@ pub(super) struct Action {
     pub verb: Verb,
     /// Service, stack, node or volume.
     pub name: String,
-    /// Node of a volume's copy.
+    /// Node of a volume's copy, or the repository of a restore.
     pub from: String,
-    /// The user's choice: a number of tasks, a release, the target of a move, or a repository.
+    /// The user's choice: a number of tasks, a release, the target of a move, a repository, a snapshot or a time.
     pub value: String,
 }
 
@@ -85,6 +92,19 @@ impl Action {
         self.value.parse().map_err(invalid)
     }
 
+    pub fn time(&self) -> Result<i64, Status> {
+        let invalid = |_| {
+            Status::invalid_argument(format!(
+                "{:?} is no time with a zone; write it like 2026-01-02T14:31:50Z",
+                self.value
+            ))
+        };
+        self.value
+            .parse()
+            .map(jiff::Timestamp::as_millisecond)
+            .map_err(invalid)
+    }
+
     /// Returns the command line with the same effect.
     pub fn command(&self) -> String {
         let (name, from, value) = (self.name.as_str(), self.from.as_str(), self.value.as_str());
@@ -96,6 +116,18 @@ impl Action {
             Verb::Drain => text::command(&["node", "drain", name]),
             Verb::Activate => text::command(&["node", "update", "--availability", "active", name]),
             Verb::Move => text::command(&["volume", "move", "--from", from, name, value]),
+            Verb::Restore => text::command(&[
+                "volume",
+                "restore",
+                "--from",
+                from,
+                "--snapshot",
+                value,
+                name,
+            ]),
+            Verb::RestoreAt => {
+                text::command(&["volume", "restore", "--from", from, "--at", value, name])
+            }
             Verb::BackUp if value.is_empty() => {
                 text::command(&["volume", "backup", "--node", from, name])
             }

@@ -38,6 +38,7 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
         },
         Verb::Move => relocate(session, &mut action).await?,
         Verb::BackUp => back_up(session, &action).await?,
+        Verb::Restore | Verb::RestoreAt => restore(&action),
     };
     Ok(html! {
         form {
@@ -174,6 +175,22 @@ async fn relocate(session: &Session, action: &mut Action) -> Result<Question, St
         body,
         is_destructive: true,
     })
+}
+
+fn restore(action: &Action) -> Question {
+    let body = html! {
+        p { "The volume's services stop briefly, and continue with the earlier data. Their other volumes return to the same snapshot. The present data is set aside." }
+        @if action.verb == Verb::RestoreAt {
+            label { "Time, with Z for UTC or an offset such as +01:00" input name="value" value=(action.value) required; }
+        } @else {
+            input type="hidden" name="value" value=(action.value);
+        }
+    };
+    Question {
+        label: "Restore",
+        body,
+        is_destructive: true,
+    }
 }
 
 async fn back_up(session: &Session, action: &Action) -> Result<Question, Status> {

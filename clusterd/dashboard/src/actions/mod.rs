@@ -16,8 +16,9 @@ use crate::view::parts::{self, Tone};
 use crate::view::text;
 use action::{Action, Verb};
 use api::proto::{
-    Availability, BackUpVolumeRequest, RestartServiceRequest, RollbackServiceRequest,
-    RollbackStackRequest, ScaleServiceRequest, UpdateNodeRequest, VolumePlace,
+    Availability, BackUpVolumeRequest, RestartServiceRequest, RestoreVolumeRequest,
+    RollbackServiceRequest, RollbackStackRequest, ScaleServiceRequest, UpdateNodeRequest,
+    VolumePlace,
 };
 use http::StatusCode;
 use maud::html;
@@ -120,6 +121,23 @@ async fn call(
                 .chain(status.notes)
                 .collect::<Vec<_>>()
                 .join("\n")
+        }
+        Verb::Restore | Verb::RestoreAt => {
+            let mut request = RestoreVolumeRequest {
+                name: name.clone(),
+                repository: action.from.clone(),
+                ..RestoreVolumeRequest::default()
+            };
+            match action.verb {
+                Verb::RestoreAt => request.at = Some(action.time()?),
+                _ => request.snapshot.clone_from(&action.value),
+            }
+            let status = client.restore_volume(request).await?.into_inner();
+            *remarks = status.notes;
+            format!(
+                "Restoring {}. The restore continues if you close this page.",
+                status.volumes.join(", ")
+            )
         }
         Verb::BackUp => {
             let place = VolumePlace {

@@ -15,6 +15,7 @@ pub enum Page {
     Service,
     Node,
     Volumes,
+    Volume,
     Routes,
     Route,
     Jobs,
@@ -23,7 +24,7 @@ pub enum Page {
 }
 
 impl Page {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Overview,
         Self::Services,
         Self::Stack,
@@ -31,6 +32,7 @@ impl Page {
         Self::Service,
         Self::Node,
         Self::Volumes,
+        Self::Volume,
         Self::Routes,
         Self::Route,
         Self::Jobs,
@@ -47,6 +49,7 @@ impl Page {
             Self::Service => ("service", "Service"),
             Self::Node => ("node", "Node"),
             Self::Volumes => ("volumes", "Volumes"),
+            Self::Volume => ("volume", "Volume"),
             Self::Routes => ("routes", "Routes"),
             Self::Route => ("route", "Route"),
             Self::Jobs => ("jobs", "Jobs"),
@@ -69,6 +72,7 @@ impl Page {
             Self::Stack | Self::Run | Self::Service => Self::Services,
             Self::Node => Self::Overview,
             Self::Route => Self::Routes,
+            Self::Volume => Self::Volumes,
             other => other,
         }
     }
@@ -82,6 +86,8 @@ impl Page {
     pub fn detail_interval(self) -> Option<Duration> {
         match self {
             Self::Routes | Self::Volumes | Self::Run => Some(Duration::from_secs(3)),
+            // It reads the repositories.
+            Self::Volume => Some(Duration::from_secs(300)),
             Self::Overview | Self::Service | Self::Node | Self::Route | Self::Events => {
                 Some(Duration::from_secs(10))
             }
@@ -103,6 +109,7 @@ impl Page {
         match self {
             Self::Events | Self::Routes => true,
             Self::Volumes => matches!(kind, "volume" | "node" | "service"),
+            Self::Volume => kind == "volume",
             _ => false,
         }
     }

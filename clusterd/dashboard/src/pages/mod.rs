@@ -18,6 +18,7 @@ mod source;
 mod stacks;
 mod unready;
 mod usage;
+mod volume;
 mod volumes;
 
 pub use address::{Address, Page};
@@ -46,6 +47,7 @@ pub(crate) async fn main(session: &Session, address: &Address) -> Result<Markup,
             Page::Service => service::main(session, address).await,
             Page::Node => node::main(session, address).await,
             Page::Volumes => Ok(volumes::main(session)),
+            Page::Volume => volume::main(session, address).await,
             Page::Routes => Ok(html! { (parts::title("Routes")) (parts::detail()) }),
             Page::Route => routes::one(session, address).await,
             Page::Jobs => jobs::main(session).await,
@@ -68,6 +70,7 @@ pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Marku
             Page::Overview => Ok(routes::sites(session).await),
             Page::Service | Page::Node | Page::Route => usage::detail(session, address).await,
             Page::Volumes => volumes::detail(session, address).await,
+            Page::Volume => volume::detail(session, address).await,
             Page::Routes => routes::detail(session, address).await,
             Page::Events => events::detail(session, address).await,
             _ => Ok(html! {}),

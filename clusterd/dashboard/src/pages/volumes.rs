@@ -91,7 +91,7 @@ fn row(row: &VolumeRow, moving: Option<&MoveStatus>, nodes: &Nodes, has_actions:
     html! {
         tr id={ "volume-" (name(row)) "-" (node) } {
             td {
-                strong { (name(row)) }
+                a href=(Page::Volume.url_of(name(row))) { strong { (name(row)) } }
                 @if !row.condition.is_empty() {
                     " " (parts::badge(if row.condition == "missing" { Tone::Bad } else { Tone::Idle }, &row.condition))
                 }
@@ -147,6 +147,9 @@ fn backup(state: &BackupState) -> Markup {
         div {
             (parts::badge(tone, word))
             @if let Some(last) = &state.last { " " (text::ago(last.at)) " " small { "in " (last.repository) } }
+        }
+        @if let Some(since) = state.archive.as_ref().filter(|archive| archive.trouble.is_empty()).and_then(|archive| archive.since) {
+            div { small { "any second since " (text::ago(since)) } }
         }
         @if let Some(failure) = &state.failure { div { (parts::prose(&failure.message)) } }
         @if let Some(next) = state.next_at { div { small { "next " (text::ago(next)) } } }

@@ -88,7 +88,7 @@ impl<'a> Set<'a> {
         policies: &BTreeMap<String, StandbyPolicy>,
         volume: &ClusterVolume,
     ) -> Result<Self, Message> {
-        let home = home(state, volume)?;
+        let home = home(observed, volume)?;
         let mut group = moves::group(state, observed, &volume.name, home);
         if group.services.is_empty() {
             add_former_companions(observed, home, &mut group.volumes);
@@ -140,7 +140,7 @@ impl<'a> Set<'a> {
                     "the plugin {plugin} keeps the files of volume {name}"
                 ));
             }
-            if self::home(state, volume)? != home {
+            if self::home(observed, volume)? != home {
                 return Err(message!("volume {} is on another node", volume.name));
             }
         }
@@ -292,18 +292,19 @@ fn add_former_companions(observed: &Observed<'_>, home: NodeId, names: &mut BTre
     }
 }
 
+/// Returns false for a slot whose service is gone or no longer mounts the volume. Its copy must not keep others from their standby.
+fn is_user(observed: &Observed<'_>, volume: &ClusterVolume, slot: &str) -> bool {
+    let mut services = observed.demand.services(&volume.name).iter();
+    services.any(|service| service.spec.name == api::model::split_slot(slot).0)
+}
+
 /// Returns the only node with the data of a volume.
-fn home(state: &State, volume: &ClusterVolume) -> Result<NodeId, Message> {
+fn home(observed: &Observed<'_>, volume: &ClusterVolume) -> Result<NodeId, Message> {
     let name = &volume.name;
     if is_folder(name) {
         return Err(message!("{name} is a folder, and no named volume"));
     }
-    // The copy of a removed service's other replica must not keep the remaining one from its standby.
-    let exists = |slot| {
-        state
-            .service_by_name(api::model::split_slot(slot).0)
-            .is_some()
-    };
+    let exists = |slot| is_user(observed, volume, slot);
     let has_user = volume.homes().any(|(slot, _)| exists(slot));
     let homes = volume.homes().filter(|(slot, _)| exists(slot) || !has_user);
     let mut nodes: BTreeSet<NodeId> = homes.map(|(_, node)| node).collect();

@@ -7,7 +7,7 @@
 //!
 //! A promotion is a move, so the same passes take these steps. The source's copy is superseded instead of deleted.
 
-use super::{Set, is_intact};
+use super::{Set, is_intact, is_user};
 use crate::place::{Absence, accepts_tasks};
 use crate::volumes::moves::tasks_with;
 use crate::volumes::protection::{Obstacle, obstacles};
@@ -321,7 +321,9 @@ impl<'c> Candidate<'c> {
             let name = &volume.name;
             let copy = volume.copy_on(node.id);
             if copy.is_some_and(|copy| copy.state.is_transient())
-                || volume.slots_on(node.id).next().is_some()
+                || volume
+                    .slots_on(node.id)
+                    .any(|slot| is_user(observed, volume, slot))
             {
                 return Err(message!("is still removing an earlier copy of {name}"));
             }

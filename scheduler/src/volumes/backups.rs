@@ -10,7 +10,7 @@ use api::message;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, KeptPolicy,
     LEVEL_0_2, LEVEL_0_3, Message, MountSource, NodeId, NodeState, PathKind, Service, StackSource,
-    Timestamp, VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
+    Task, Timestamp, VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +68,16 @@ pub fn command_service<'a>(
     name: &str,
     options: &BackupOptions,
 ) -> Result<Option<&'a Service>, String> {
+    runner(state, observed, (name, options), true)
+}
+
+/// Returns the [`command_service`] of the present, or else that of the time after the removed services are gone.
+fn runner<'a>(
+    state: &'a State,
+    observed: &Observed<'a>,
+    (name, options): (&str, &BackupOptions),
+    is_now: bool,
+) -> Result<Option<&'a Service>, String> {
     if options.before.is_empty() && options.after.is_empty() && options.dump.is_empty() {
         return Ok(None);
     }
@@ -84,12 +94,25 @@ pub fn command_service<'a>(
     writers.retain(|it| {
         it.spec.template.one_off.is_none() || api::is_sabotaged!(CommandCountsAsWriter)
     });
-    // A service that a release removes counts only as the last writer. One that passes the volume on counts while it runs.
+    // A service that passes the volume on counts while it runs. Of two, the one that has changed last has had the commands.
     let gives_up = |it: &Service| super::is_giving_up(state, it, name);
-    let is_passing = writers.iter().any(|it| gives_up(it));
+    let is_passing = writers
+        .iter()
+        .any(|it| gives_up(it) || is_now && state.leaving(it).is_some());
+    let writes = |task: &Task| {
+        let mut data = SlotRef::of_task(state, task)
+            .into_iter()
+            .flat_map(SlotRef::data);
+        task.is_running() && data.any(|data| data.name == name && !data.mount.read_only)
+    };
     let rank = |it: &Service| {
-        let runs = is_passing && state.tasks_of_service(it.id).any(|task| task.is_running());
-        (state.leaving(it).is_none(), runs, !gives_up(it))
+        let runs = is_passing && state.tasks_of_service(it.id).any(|task| writes(task));
+        let last_use = if gives_up(it) {
+            it.template_revision
+        } else {
+            u64::MAX
+        };
+        (is_now && runs, state.leaving(it).is_none(), runs, last_use)
     };
     let best = writers.iter().map(|it| rank(it)).max();
     writers.retain(|it| Some(rank(it)) == best);
@@ -137,7 +160,7 @@ pub fn command_problem(
     name: &str,
     options: &BackupOptions,
 ) -> Option<String> {
-    match command_service(state, observed, name, options) {
+    match runner(state, observed, (name, options), false) {
         Ok(found) => found.filter(|it| !state.stays(it)).map(|it| {
             format!("service {}, which runs its commands, is removed; set service: in x-backup to one that stays", it.spec.name)
         }),

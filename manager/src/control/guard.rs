@@ -192,6 +192,8 @@ fn judge_data(
             after.assume_updated(*id);
         }
     }
+    let unblocked = unblocked(before, ops);
+    unblocked.iter().for_each(|id| after.assume_updated(*id));
     let is_of_nodes = |op: &Op| {
         matches!(
             op,
@@ -215,7 +217,7 @@ fn judge_data(
                 .filter(|own| state.stays(own));
             own.map(|own| &own.spec.template)
         });
-        old != new
+        old != new || unblocked.contains(&service.id)
     };
     let mut old = protection(before, &old_volumes, scope.services(before));
     for service in scope.services(before).filter(is_changed) {
@@ -260,6 +262,24 @@ fn judge_data(
             .retain(|change| change.kind == Kind::NoFailover);
     }
     Ok(())
+}
+
+/// Returns the services whose unfinished update may take effect because a move stops their tasks, or brings their data together.
+fn unblocked(state: &State, ops: &[Op]) -> BTreeSet<ServiceId> {
+    let moved = ops.iter().filter_map(|op| {
+        if let Op::PutVolume(volume) = op {
+            volume.moving().map(|_| &volume.name)
+        } else {
+            None
+        }
+    });
+    let users = moved.flat_map(|name| state.services_linked_to(name));
+    let is_behind = |service: &&Service| {
+        state
+            .tasks_of_service(service.id)
+            .any(|task| task.is_running() && !state.is_current(service, task))
+    };
+    users.filter(is_behind).map(|service| service.id).collect()
 }
 
 /// Makes the services of a scope exclusive that fail over with a standby. Returns those that become so for another stack.

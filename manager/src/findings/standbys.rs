@@ -62,19 +62,18 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
                 ));
             }
             let users = observed.demand.services(&data.name);
+            let named = slot.data().filter(|data| !is_folder(&data.name));
+            let linked =
+                Vec::from_iter(named.flat_map(|data| observed.demand.services(&data.name)));
             let suits = |node: &api::model::Node| {
-                scheduler::meets_constraints(node, service)
-                    && users
-                        .iter()
-                        .all(|user| scheduler::meets_constraints(node, user))
+                linked
+                    .iter()
+                    .all(|user| scheduler::meets_constraints(node, user))
             };
-            if others > 0
-                && !spec.template.placement.constraints.is_empty()
-                && nodes().filter(|node| suits(node)).count() < 2
-            {
+            if others > 0 && nodes().filter(|node| suits(node)).count() < 2 {
                 notes.push(warning!(
                     "volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}{}", spec.name,
-                    if users.len() > 1 { " and of its other services" } else { "" }
+                    if linked.iter().any(|user| user.id != service.id) { " and of its other services" } else { "" }
                 ));
             }
             let is_separate = !data.is_template && !replicas_share(service, &data, users);

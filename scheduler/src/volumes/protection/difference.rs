@@ -6,7 +6,8 @@ mod placement;
 pub use placement::departure;
 
 use super::{Protection, Use};
-use crate::volumes::Observed;
+use crate::volumes::backups::current_copies;
+use crate::volumes::{Data, Observed, SlotRef};
 use api::model::{
     DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Service, VolumePolicy, data_title,
     is_folder,
@@ -85,12 +86,21 @@ pub fn difference<'a>(
             );
             let replicas =
                 continued(after, former).and_then(|service| service.spec.mode.replicas());
+            let is_split = |data: Data<'_>| {
+                after
+                    .observed
+                    .volumes
+                    .get(&data.name)
+                    .is_some_and(|volume| current_copies(after.observed, volume).len() > 1)
+            };
             if old.standby.is_some()
-                && replicas > former.service.spec.mode.replicas().max(Some(1))
+                && (replicas > former.service.spec.mode.replicas().max(Some(1))
+                    || continued(after, former)
+                        .is_some_and(|service| SlotRef::new(service, 1).data().any(is_split)))
                 && there.iter().all(|(other, _)| other != name)
             {
                 let text = format!(
-                    "volume {name} can no longer fail over if this update fails, because each replica then gets a separate copy"
+                    "volume {name} can no longer fail over if this update fails, because its service then has data with a separate copy for each replica"
                 );
                 own.push((Kind::NoFailover, text, used.clone()));
             }
@@ -115,7 +125,15 @@ pub fn difference<'a>(
             None if own.is_empty() && !old.is_unnamed => {
                 vec![unmounted(before, after, (name, old))]
             }
-            Some(new) if new.is_written() && old.is_written() => of_protection(name, old, new),
+            // The writers run on if the release fails, and a changed policy applies at once.
+            Some(new)
+                if old.is_written()
+                    && (new.is_written()
+                        || policy_of(before.state, &policies, name)
+                            != policy_of(after.state, &next_policies, name)) =>
+            {
+                of_protection(name, old, new)
+            }
             _ => Vec::new(),
         };
         own.extend(

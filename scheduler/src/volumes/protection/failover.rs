@@ -7,7 +7,7 @@ use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
 use api::message;
 use api::model::{
     Availability, ClusterVolume, Failover, Message, Node, NodeState, Role, Service, StandbyState,
-    Task, Timestamp, VolumeCopy, rank, split_slot,
+    Task, Timestamp, VolumeCopy, is_folder, rank, split_slot,
 };
 use api::state::State;
 
@@ -92,7 +92,7 @@ pub fn obstacles<'a>(
     let spreads = |service: &&Service| {
         SlotRef::new(service, 1)
             .data()
-            .filter(|data| set.group.volumes.contains(&data.name))
+            .filter(|data| observed.volumes.contains_key(&data.name) && !is_folder(&data.name))
             .any(|data| {
                 let homes = observed.volumes[&data.name].homes();
                 let placed = homes

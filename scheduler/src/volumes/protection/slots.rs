@@ -40,6 +40,25 @@ pub fn as_running<'a>(
     for used in uses.filter(|used| used.service.id == service.id) {
         used.is_planned = !tasks.is_empty();
     }
+    // Files that no task has copied into their new volume yet.
+    let awaits = |path: &&str| {
+        let mut data = SlotRef::new(service, 1).data();
+        data.any(|data| {
+            data.mount.target.trim_end_matches('/') == *path
+                && !observed.volumes.contains_key(&data.name)
+        })
+    };
+    let kept = unnamed::last_used(state, service.id)
+        .filter(|_| tasks.is_empty())
+        .flat_map(|kept| kept.paths);
+    add_unnamed(
+        state,
+        service,
+        kept.map(|path| path.trim_end_matches('/'))
+            .filter(awaits)
+            .collect(),
+        all,
+    );
     for task in tasks {
         let node = task
             .node
@@ -149,6 +168,29 @@ pub fn anticipate<'a>(
         else {
             continue;
         };
+        // A slot that gets a further volume takes the copy on its own node, even one that others have left.
+        let user_of = |data: &Data<'_>| {
+            observed.volumes[&data.name]
+                .users
+                .get(&slot.name())
+                .copied()
+        };
+        if let Some((user, home)) = known
+            .iter()
+            .filter_map(user_of)
+            .find_map(|user| Some((user, user.home()?)))
+        {
+            for data in &known {
+                let volume = observed.volumes.get_mut(&data.name);
+                if let Some(volume) = volume.filter(|volume| {
+                    volume
+                        .copy_on(home)
+                        .is_some_and(|copy| copy.state.holds_data())
+                }) {
+                    volume.users.entry(slot.name()).or_insert(user);
+                }
+            }
+        }
         let user = VolumeUser {
             node: Some(node.id),
             task: NO_TASK,

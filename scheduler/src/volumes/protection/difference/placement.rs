@@ -76,10 +76,11 @@ pub(super) fn of_placement(
     }
     let suits = |service, node: &Node| crate::meets_constraints(node, service);
     let had = |name: &str| {
-        before
-            .data
-            .get(name)
-            .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.id))
+        before.data.get(name).is_some_and(|it| {
+            it.uses
+                .iter()
+                .any(|it| it.service.id == was.id && !it.is_planned)
+        })
     };
     let added = Vec::from_iter(
         SlotRef::new(now.service, 1)
@@ -94,15 +95,32 @@ pub(super) fn of_placement(
             .unwrap_or_default()
     };
     let is_pulled_from = |node: &Node| {
-        let mut copies = added.iter().map(copies_of);
-        copies.any(|all| !all.is_empty() && all.iter().all(|(_, it)| it.node != node.id))
+        added.iter().any(|name| {
+            let (all, moving) = (
+                copies_of(name),
+                after
+                    .observed
+                    .volumes
+                    .get(name)
+                    .and_then(ClusterVolume::moving),
+            );
+            let next = |from| {
+                moving
+                    .filter(|moving| moving.from == from)
+                    .map_or(from, |moving| moving.to)
+            };
+            !all.is_empty() && all.iter().all(|(_, copy)| next(copy.node) != node.id)
+        })
     };
-    // The first of its services to get a node decides where a new volume is. Of several copies, a slot may get any.
+    // The first of its tasks to get a node decides where a new volume is. Of several copies, a slot may get any.
     let is_shared = |name: &String| {
         let uses = after.data.get(name).map_or(&[][..], |it| &it.uses);
         !is_folder(name)
             && copies_of(name).is_empty()
-            && uses.iter().any(|it| it.service.id != now.service.id)
+            && uses.iter().any(|it| {
+                it.service.id != now.service.id
+                    || !it.writes && it.service.spec.mode.replicas() > Some(1)
+            })
             || copies_of(name).len() > 1
     };
     let may_be_pulled =

@@ -82,6 +82,21 @@ pub fn of_crowded(state: &State) -> impl Iterator<Item = Finding> {
     })
 }
 
+/// Returns the services that continue with a set's standby. A task that gives a volume up links it to the set only until it ends.
+fn failing_over<'a>(state: &State, set: &Set<'a>) -> Vec<&'a str> {
+    let services = || set.group.services.iter();
+    let may_split = services().any(|(_, service)| {
+        service
+            .spec
+            .plain_volumes()
+            .any(|name| is_giving_up(state, service, name))
+    });
+    let staying = services().filter(|(_, service)| {
+        !may_split || service.spec.plain_volumes().any(|name| name == set.name())
+    });
+    staying.map(|(name, _)| *name).collect()
+}
+
 struct Cluster<'a> {
     state: &'a State,
     observed: &'a Observed<'a>,
@@ -271,7 +286,7 @@ impl<'a> Cluster<'a> {
                     let set = set.filter(|set| !ends(set.name()));
                     losses
                         .continuing
-                        .extend(set.iter().flat_map(|set| set.group.services.keys()));
+                        .extend(set.into_iter().flat_map(|set| failing_over(state, set)));
                     "a shorter `every` in x-standby loses less".into()
                 }
                 _ if is_folder(name) => {
@@ -329,9 +344,11 @@ fn half_updated<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a str> {
     });
     let is_free = |service: &Service| {
         state.fallback(service).is_some()
-            && service
-                .templates()
-                .all(|it| it.container.mounts.is_empty() && !it.disconnect.exclusive)
+            && service.templates().all(|it| {
+                it.container.mounts.is_empty()
+                    && !it.disconnect.exclusive
+                    && it.placement.constraints == service.spec.template.placement.constraints
+            })
     };
     let held =
         services.filter(|it| it.spec.mode.replicas().is_some() && !it.spec.job && !is_free(it));

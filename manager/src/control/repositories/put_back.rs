@@ -10,7 +10,8 @@ use api::model::{
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
-use api::{advice, message};
+use api::{advice, message, warning};
+use scheduler::volumes::backups::current_copies;
 use scheduler::volumes::copies::is_lost;
 use scheduler::volumes::{Observed, observe, restores};
 use std::collections::BTreeMap;
@@ -88,6 +89,29 @@ fn slot_obstacle(
     }
 }
 
+/// Warns of the anonymous volumes that a slot leaves behind when it follows its restored ones to another node.
+fn left_files(
+    state: &State,
+    slot: &str,
+    to: NodeId,
+    restored: &BTreeMap<String, String>,
+) -> Option<Message> {
+    let (name, number) = split_slot(slot);
+    let mut tasks = state.tasks_of_service(state.service_by_name(name)?.id);
+    let task =
+        tasks.find(|task| task.slot == number && task.is_running() && task.node != Some(to))?;
+    let paths = task
+        .status
+        .slot_data
+        .iter()
+        .filter(|path| !restored.contains_key(&unnamed_name(slot, path)));
+    let (paths, node) = (
+        api::text::few(paths.map(String::as_str)),
+        &state.nodes().get(&task.node?)?.description.hostname,
+    );
+    (!paths.is_empty()).then(|| warning!("service {name} leaves node {node}, so it starts without its other anonymous volumes ({paths}), which stay there"))
+}
+
 /// Returns the transaction that starts the restore, and remarks.
 ///
 /// # Errors
@@ -154,9 +178,6 @@ pub fn begin(
             ).and(renamed)));
         }
         planner.is_beside = true;
-        notes.push(message!(
-            "node {other} has another volume {origin}, which stays, and which its tasks go on using"
-        ));
     }
     let is_alone = request.only || !request.new_name.is_empty();
     let at = aside_time(aside).unwrap_or_default();
@@ -187,6 +208,25 @@ pub fn begin(
     for (_, name, source) in others {
         sources.entry(name).or_insert(source);
     }
+    for name in sources.keys().filter(|_| planner.is_beside) {
+        let copies = Vec::from_iter(
+            observed
+                .volumes
+                .get(name)
+                .into_iter()
+                .flat_map(|volume| current_copies(&observed, volume)),
+        );
+        let other = copies
+            .first()
+            .filter(|_| copies.iter().all(|(_, copy)| copy.node != node));
+        notes.extend(other.map(|(_, other)| {
+            message!(
+                "node {} has another volume {name}, which stays, and which its tasks go on using",
+                other.hostname
+            )
+        }));
+    }
+    notes.extend(unnamed_slot(origin).and_then(|slot| left_files(state, slot, node, &sources)));
     let instant = VolumeSnapshot {
         at: at.0,
         ..VolumeSnapshot::default()

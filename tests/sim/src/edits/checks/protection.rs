@@ -6,7 +6,7 @@ use crate::edits::file::{File, Policy};
 use crate::edits::jobs::{Copies, Night};
 use crate::edits::transcript::Transcript;
 use crate::edits::{Checked, Counts, fault};
-use api::model::{Availability, NodeId};
+use api::model::{Availability, NodeId, is_folder};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Backups or standbys.
@@ -162,26 +162,44 @@ fn written(cluster: &Cluster) -> BTreeMap<&str, BTreeSet<NodeId>> {
 /// Returns the written volumes that have a standby copy, each with `true` if a node with one could run its containers.
 pub fn failovers(cluster: &Cluster) -> BTreeMap<String, bool> {
     let (state, mut found) = (&cluster.state, BTreeMap::new());
-    for (name, homes) in written(cluster)
-        .into_iter()
-        .filter(|(_, homes)| homes.len() == 1)
-    {
-        let mounts = |own: &&Container| {
-            own.mounts
-                .iter()
-                .any(|mount| mount.source.as_deref() == Some(name))
-        };
+    for name in written(cluster).into_keys() {
+        let users = linked(cluster, name);
+        let homes = BTreeSet::from_iter(users.iter().map(|own| own.node));
+        if homes.len() > 1 {
+            continue;
+        }
         let others = state
             .nodes()
             .values()
             .filter(|node| !homes.contains(&node.id));
         for node in others.filter(|node| cluster.disks[&node.id].standbys.contains_key(name)) {
-            let mut users = cluster.containers.values().filter(mounts);
             *found.entry(name.to_owned()).or_default() |= node.spec.availability
                 == Availability::Active
-                && users.all(|own| {
+                && users.iter().all(|own| {
                     scheduler::meets_constraints(node, &state.services()[&own.service_id])
                 });
+        }
+    }
+    found
+}
+
+/// Returns the containers that share named volumes with those of a volume, directly or through others. They fail over together.
+fn linked<'c>(cluster: &'c Cluster, name: &'c str) -> Vec<&'c Container> {
+    let volumes = |own: &'c Container| {
+        own.mounts
+            .iter()
+            .filter_map(|mount| mount.source.as_deref())
+            .filter(|source| !is_folder(source))
+    };
+    let (mut others, mut open, mut found) = (
+        Vec::from_iter(cluster.containers.values()),
+        vec![name],
+        Vec::new(),
+    );
+    while let Some(name) = open.pop() {
+        for own in others.extract_if(.., |own| volumes(own).any(|volume| volume == name)) {
+            open.extend(volumes(own));
+            found.push(own);
         }
     }
     found

@@ -114,6 +114,12 @@ impl User {
                         || own.mounts.iter().any(|mount| mount.source.is_some())
                         || of_slot.count() > 1)
             };
+            let is_for_waiting_replica = self.told.says(0, name, &["start without the data"])
+                && mounts.iter().all(|(own, _)| {
+                    !self
+                        .cluster
+                        .has_converged(&self.cluster.state.services()[&own.service_id])
+                });
             if mounts.iter().any(|(_, mount)| mount.token == *token) {
                 self.counts
                     .add("check: a service got its data from the bin");
@@ -123,7 +129,10 @@ impl User {
             {
                 self.counts
                     .add("exception: a restored anonymous volume waited for a replica on its node");
-            } else if !mounts.is_empty() && !self.told.says(0, name, &["its tasks go on using"]) {
+            } else if !mounts.is_empty()
+                && !self.told.says(0, name, &["its tasks go on using"])
+                && !is_for_waiting_replica
+            {
                 return fault(
                     "services get their data from the bin",
                     format!("{name} has other data"),

@@ -4,13 +4,13 @@ use super::volumes::Volumes;
 use api::advice;
 use api::findings::EVENT_WARNS_MS;
 use api::model::{
-    Advice, Command, Cure, Finding, FindingKind, LogArchive, NodeId, Severity, Timestamp,
-    data_title, short_snapshot,
+    Advice, Command, Cure, Finding, FindingKind, LogArchive, Severity, Timestamp, data_title,
+    short_snapshot,
 };
 use api::state::State;
 use api::text::format_timestamp;
 use scheduler::volumes::backups::{Scheduled, scheduled};
-use scheduler::volumes::{Observed, archives, copies, observe};
+use scheduler::volumes::{archives, copies, observe};
 
 /// Time after which a new archive without a base is a warning.
 const BASE_WAIT_MS: u64 = 60_000;
@@ -26,21 +26,13 @@ pub(crate) fn of<'a>(state: &State, copy: &Scheduled<'a>) -> Option<&'a LogArchi
     )
 }
 
-/// Returns true if a task that may be a volume's database runs on a node.
-pub(crate) fn is_running(state: &State, observed: &Observed<'_>, name: &str, node: NodeId) -> bool {
-    let mut tasks = archives::services(observed, name)
-        .into_iter()
-        .flat_map(|service| state.tasks_of_service(service.id));
-    tasks.any(|task| task.node == Some(node) && task.is_running())
-}
-
 /// Returns the identities of the archives that extend to the present.
 pub(crate) fn growing(state: &State) -> Vec<String> {
     let observed = observe(state);
     let all = scheduled(state, &observed, Timestamp::default());
     let running = all
         .iter()
-        .filter(|copy| is_running(state, &observed, &copy.volume.name, copy.node));
+        .filter(|copy| archives::is_running(state, &observed, &copy.volume.name, copy.node));
     running
         .filter_map(|copy| of(state, copy))
         .filter(|archive| archive.trouble.is_empty())

@@ -45,8 +45,7 @@ pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow])
         let archive = schedule.and_then(|copy| archives::of(state, copy));
         let is_archive_starting = schedule
             .is_some_and(|copy| copy.policy.point_in_time_ms.is_some())
-            && archive.is_none_or(|archive| archive.id.is_empty() && archive.trouble.is_empty())
-            && archives::is_running(state, &observed, &volume.name, node);
+            && scheduler::volumes::archives::is_starting(state, &observed, volume, node);
         row.backup = (last.is_some() || schedule.is_some()).then(|| BackupState {
             last: last.map(Into::into),
             failure: schedule.and_then(Scheduled::failure).map(Into::into),

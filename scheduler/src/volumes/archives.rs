@@ -53,6 +53,30 @@ pub fn of<'v>(
     (policy(state, &volume.name)?.repository == own.repository).then_some(own)
 }
 
+/// Returns true if a task that may be a volume's database runs on a node.
+#[must_use]
+pub fn is_running(state: &State, observed: &Observed<'_>, name: &str, node: NodeId) -> bool {
+    let mut tasks = services(observed, name)
+        .into_iter()
+        .flat_map(|service| state.tasks_of_service(service.id));
+    tasks.any(|task| task.node == Some(node) && task.is_running())
+}
+
+/// Returns true if such a task runs, and its node has reported neither a slot nor a problem.
+#[must_use]
+pub fn is_starting(
+    state: &State,
+    observed: &Observed<'_>,
+    volume: &ClusterVolume,
+    node: NodeId,
+) -> bool {
+    let archive = volume
+        .copy_on(node)
+        .and_then(|copy| of(state, volume, copy));
+    archive.is_none_or(|archive| archive.id.is_empty() && archive.trouble.is_empty())
+        && is_running(state, observed, &volume.name, node)
+}
+
 /// Returns a volume with a node's report, if that changes it. A new archive makes a backup due, as its base.
 #[must_use]
 pub fn note(

@@ -464,7 +464,10 @@ pub fn scheduled<'o>(
             let handled = record.and_then(|record| record.due).unwrap_or(deployed_at);
             let is_new = observed.place.is_some()
                 && record.is_none_or(|it| it.tried.as_ref() != Some(policy));
-            let works_at = is_new
+            // A backup before the database has its slot would be no base.
+            let awaits_slot = policy.point_in_time_ms.is_some()
+                && super::archives::is_starting(state, observed, volume, *node);
+            let works_at = (is_new && !awaits_slot)
                 .then(|| works_at(state, observed, &name, *node))
                 .flatten();
             let base_due =

@@ -63,6 +63,10 @@ pub(super) fn describe(
     {
         let source = match short_snapshot(&last.snapshot) {
             "" => format!("from {}", last.source),
+            _ if last.replays => format!(
+                "from its archive, as of {}",
+                instant_text(last.taken_at, new.meta.updated_at)
+            ),
             id => format!(
                 "from snapshot {id} of {}",
                 instant_text(last.taken_at, new.meta.updated_at)

@@ -89,8 +89,10 @@ pub fn note(
         let lacks_base = report.filter(|new| !new.id.is_empty() && new.base.is_empty());
         let is_known =
             |new: &LogArchive| record.archive.as_ref().is_some_and(|old| old.id == new.id);
-        record.base_due =
-            lacks_base.map(|new| record.base_due.filter(|_| is_known(new)).unwrap_or(now));
+        // Only the end of that backup closes the due time. The node reports the base earlier.
+        if lacks_base.is_some_and(|new| !is_known(new)) {
+            record.base_due = Some(now);
+        }
         // The repository works again, so its backup needn't wait for the next retry.
         let was_late = record
             .archive

@@ -133,7 +133,15 @@ pub fn backups(state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Vec<Da
     let base = archive.map(|archive| VolumeBackup {
         repository: archive.repository.clone(),
         snapshot: archive.base.clone(),
-        ..last.cloned().unwrap_or_default()
+        descent: Descent {
+            place: Some(state.revision()),
+            ..line.start
+        },
+        // The backup that has made the base may not have ended yet.
+        ..last
+            .filter(|last| last.descent.line == line.start.line)
+            .cloned()
+            .unwrap_or_default()
     });
     if let Some(base) = base.as_ref().filter(is_reachable) {
         return vec![DataCopy {

@@ -214,12 +214,22 @@ impl Catalog {
     ) -> (BTreeSet<String>, Vec<&Span>) {
         let bases = self.bases(cluster, path);
         let start = now.saturating_sub_unsigned(bases.last().map_or(0, |(_, base)| base.window_ms));
+        // The log of an idle or stopped database may end before the window, and still have its present data.
+        let is_own = |snapshot: &&Snapshot| {
+            snapshot.cluster == cluster && snapshot.paths.iter().any(|own| own == path)
+        };
+        let newest = self
+            .snapshots
+            .iter()
+            .rfind(is_own)
+            .map(|snapshot| &snapshot.id);
         let (mut needed, mut ranges) = (BTreeSet::new(), Vec::new());
         for (index, (snapshot, base)) in bases.iter().enumerate() {
             let mut later = bases[index + 1..].iter();
             let is_replaced =
                 later.any(|(next, of)| of.archive == base.archive && next.at() <= start);
-            let is_in_window = !is_replaced && self.reach(snapshot, base).until >= start;
+            let is_in_window = !is_replaced
+                && (Some(&snapshot.id) == newest || self.reach(snapshot, base).until >= start);
             let pinned = pins
                 .iter()
                 .filter(|pin| pin.snapshot == snapshot.id)
@@ -357,8 +367,12 @@ mod tests {
             expire("c", &pins, 100),
             ("5 65 95".into(), vec![30, 40, 50])
         );
-        assert_eq!(expire("c", &[], 131).1.len(), 10);
+        assert_eq!(expire("c", &[], 999).0, "95");
         assert_eq!(expire("other", &[], 131), (String::new(), Vec::new()));
+        // A backup without `point_in_time` has followed.
+        let mut ended = self::catalog(&[5, 95], 0..9);
+        ended.snapshots[1].metadata.clear();
+        assert_eq!(ended.expire(("c", "/db"), &[], 121).1.len(), 9);
     }
 
     #[test]

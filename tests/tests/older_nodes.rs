@@ -161,6 +161,7 @@ fn releases_work_under_each_leader([manager, new, old]: [Shell<'_>; 3]) -> Resul
     fails_and_returns(new, 1)?;
     fails_and_returns(manager, 2)?;
     new.fails("c stack rollback --data --yes shop", TOO_EARLY)?;
+    new.fails("c volume restore --at 1m shop_db", TOO_EARLY)?;
 
     upgrade(manager)?;
     new.prints_soon(level, &LEVEL.to_string())?;

@@ -348,3 +348,22 @@ mod long {
         });
     }
 }
+
+#[test]
+#[ignore = "long: make test-long"]
+fn the_page_of_a_volume_restores_a_second() {
+    in_lab(1, 1, |lab| {
+        let db = crate::volume_backups::point_in_time::Database::with_folder(Shell(lab.node(1)))?;
+        let time = db.insert(1)?;
+        db.sql("drop table t")?;
+        let (_process, _, mut browser) = open(lab)?;
+        browser.open("volume?name=s_db")?;
+        browser.shows("#snapshots", "offsite")?;
+        browser.shows("#window", "now")?;
+        browser.click("#window", "Restore")?;
+        browser.fill("dialog input[name=value]", &time)?;
+        browser.click("dialog", "Restore")?;
+        browser.shows("#restore", &format!("Restored as of {time}"))?;
+        db.has_rows("1")
+    });
+}

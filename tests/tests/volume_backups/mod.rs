@@ -6,6 +6,7 @@ mod dumps;
 mod folders;
 mod long;
 mod lost_node;
+pub mod point_in_time;
 mod releases;
 mod room;
 mod second_day;

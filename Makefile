@@ -106,7 +106,7 @@ fresh-seeds: ## Run the simulator, the generated edits and releases, and the ope
 	$(MAKE) sim FROM=$$(date +%s)
 	$(MAKE) edits FROM=$$(date +%s)
 	$(MAKE) releases FROM=$$(date +%s)
-	for _ in 1 2 3; do $(MAKE) operate || exit; done
+	for version in 15 17 18; do $(MAKE) operate POSTGRES=$$version || exit; done
 
 soak: ## Run the long tests for about two hours: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
@@ -131,12 +131,13 @@ failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with
 	$(OUT)/debug/failovers --patroni $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
 	$(OUT)/debug/failovers --replace
 
-operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id
+operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id POSTGRES=15|17|18
 	@tests/deps test
 	@tests/images/build
 	@tests/backup-tools
 	$(CARGO) build --workspace --bins
-	$(OUT)/debug/operate $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
+	$(if $(filter 17 18,$(POSTGRES)),@tests/images/build-postgres $(POSTGRES))
+	$(OUT)/debug/operate $(if $(POSTGRES),--postgres $(POSTGRES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
 
 sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings historic ones back
 	$(CARGO) run --release -p sim $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))
@@ -170,6 +171,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/docker-plugins
 	@tests/backup-tools
 	@tests/images/build
+	@tests/images/build-postgres 17
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(if $(EARLIER),--earlier $(EARLIER)) $(ROWS)
 

@@ -8,7 +8,7 @@ const STEPS: &str = "release crashing, shutdown db-node, put-back ledger, thin l
 fn run(steps: &str) {
     let steps = steps.split(',').map(|step| step.parse().unwrap());
     let (steps, programs) = (steps.collect::<Vec<_>>(), paths::bin_dir().unwrap());
-    operate::run(&steps, &programs, &|line| println!("{line}")).unwrap();
+    operate::run(&steps, (&programs, None), &|line| println!("{line}")).unwrap();
 }
 
 #[test]

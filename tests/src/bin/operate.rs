@@ -29,6 +29,9 @@ struct Cli {
     /// Test the programs of this commit, which the first run builds [default: those beside this program]
     #[arg(long)]
     commit: Option<String>,
+    /// Prove the archive with this version of PostgreSQL: run pgbench, end with a fire, and restore twenty random seconds
+    #[arg(long, value_name = "VERSION")]
+    postgres: Option<u8>,
     /// End at the first failure, without repeating the run
     #[arg(long)]
     no_shorten: bool,
@@ -45,14 +48,21 @@ fn main() -> Result<ExitCode> {
         let clock = UNIX_EPOCH.elapsed().unwrap_or_default();
         let seed = cli.seed.unwrap_or(clock.as_secs() % 1_000_000);
         steps = operate::draw(seed, cli.steps);
+        steps.extend(cli.postgres.map(|_| "burn".parse::<Step>()).transpose()?);
         println!("seed {seed}: {}", text(&steps));
     }
-    let Err(mut failure) = operate::run(&steps, &programs, &|line| println!("{line}")) else {
+    let Err(mut failure) = operate::run(&steps, (&programs, cli.postgres), &|line| {
+        println!("{line}")
+    }) else {
         println!("all checks have passed for {} steps", steps.len());
         return Ok(ExitCode::SUCCESS);
     };
     let commit = cli.commit.map(|commit| format!(" COMMIT={commit}"));
-    let commit = commit.unwrap_or_default();
+    let commit = commit.unwrap_or_default()
+        + &cli
+            .postgres
+            .map(|version| format!(" POSTGRES={version}"))
+            .unwrap_or_default();
     let report = |error: &anyhow::Error, steps: &[Step]| {
         println!("FAILED: {error:#}");
         if !steps.is_empty() {
@@ -64,7 +74,7 @@ fn main() -> Result<ExitCode> {
     if let Some(check) = failure.check().filter(|_| !cli.no_shorten) {
         let shortened = operate::shorten(&steps, |fewer| {
             println!("shortening: {}", text(fewer));
-            match operate::run(fewer, &programs, &|_| ()) {
+            match operate::run(fewer, (&programs, cli.postgres), &|_| ()) {
                 Err(again) if again.check() == Some(check) => {
                     failure = again;
                     true

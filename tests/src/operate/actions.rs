@@ -6,6 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use api::model::aside_time;
 
 use super::{
+    archive,
     checks::{cures, encryption},
     clients::now_ms,
     cluster::{Cluster, Snapshot, clusterctl},
@@ -103,6 +104,9 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             cluster.allow_loss(store, aside_time(aside).context("no time")?.0);
             complete(cluster, &format!("volume restore {aside}"), None)
         }
+        Action::RestoreAt => archive::go_back(cluster, false),
+        Action::RollbackAt => archive::go_back(cluster, true),
+        Action::Burn => archive::burn(cluster),
         Action::LosePack => storage::lose_pack(cluster),
         Action::EmptyVolume => storage::empty_volume(cluster),
         Action::Thin(store) => {

@@ -24,11 +24,23 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(35);
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const TABLE: &str = "create table if not exists writes (id bigint)";
 
+/// A write that the database has confirmed.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    pub id: u64,
+    pub sent_ms: i64,
+    pub confirmed_ms: i64,
+    /// Number and sum of all rows after it.
+    pub reply: String,
+}
+
 /// Observations of one client. Times are milliseconds since the epoch; all nodes have the machine's clock.
 #[derive(Default)]
 pub struct Record {
     /// Time of each response, by the id of its request.
     pub acknowledged: BTreeMap<u64, i64>,
+    /// All commits, also those that a restore has undone.
+    pub ledger: Vec<Commit>,
     /// Beginning of the last request that has succeeded.
     pub served_at_ms: i64,
     /// Number of requests that have failed in the current step.
@@ -42,7 +54,8 @@ pub struct Clients(BTreeMap<String, Arc<Mutex<Record>>>);
 impl Clients {
     /// Starts the clients. Each turns to the next address after a failure.
     pub fn start(addresses: &[Ipv4Addr]) -> Self {
-        let mut records = BTreeMap::from([(WEB.into(), spawn(addresses, |at, _| get(at)))]);
+        let mut records =
+            BTreeMap::from([(WEB.into(), spawn(addresses, |at, _| get(at).map(|()| None)))]);
         for store in Store::ALL {
             let request = move |at, id| write(store, (at, store.port()).into(), id);
             records.insert(store.name(), spawn(addresses, request));
@@ -79,7 +92,7 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
 
 fn spawn(
     addresses: &[Ipv4Addr],
-    request: impl Fn(Ipv4Addr, u64) -> Result<()> + Send + 'static,
+    request: impl Fn(Ipv4Addr, u64) -> Result<Option<String>> + Send + 'static,
 ) -> Arc<Mutex<Record>> {
     let record = Arc::<Mutex<Record>>::default();
     let (shared, mut addresses) = (Arc::downgrade(&record), addresses.to_vec());
@@ -89,10 +102,16 @@ fn spawn(
                 return;
             };
             let sent_at_ms = now_ms();
-            let result = request(addresses[0], id);
+            let (result, confirmed_ms) = (request(addresses[0], id), now_ms());
             let mut record = lock(&record);
             record.sent += 1;
-            if result.is_ok() {
+            if let Ok(reply) = result {
+                record.ledger.extend(reply.map(|reply| Commit {
+                    id,
+                    sent_ms: sent_at_ms,
+                    confirmed_ms,
+                    reply,
+                }));
                 record.acknowledged.insert(id, now_ms());
                 record.served_at_ms = sent_at_ms;
             } else {
@@ -127,18 +146,16 @@ fn get(address: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-fn write(store: Store, address: SocketAddr, id: u64) -> Result<()> {
+fn write(store: Store, address: SocketAddr, id: u64) -> Result<Option<String>> {
     let stream = connect(address, WRITE_LIMIT)?;
-    match store {
-        Store::Db => {
-            postgres::query(
-                stream,
-                &format!("{TABLE}; insert into writes values ({id})"),
-            )?;
-        }
-        Store::Ledger => ensure!(ask(stream, &format!("{id}\n"))? == "end"),
+    if store == Store::Db {
+        let sql = format!(
+            "{TABLE}; insert into writes values ({id}); select count(*) || ' ' || sum(id) from writes"
+        );
+        return Ok(postgres::query(stream, &sql)?.pop());
     }
-    Ok(())
+    ensure!(ask(stream, &format!("{id}\n"))? == "end");
+    Ok(None)
 }
 
 /// Returns the ids of all writes that a store has.

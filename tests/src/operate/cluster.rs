@@ -13,7 +13,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
-    checks::{Check, cures},
+    checks::{Check, cures, times::Window},
     clients::Clients,
     stack::Store,
     step::Place,
@@ -39,6 +39,12 @@ pub struct Snapshot {
     pub id: String,
     /// Milliseconds since the epoch.
     pub taken_at: i64,
+    pub volumes: Vec<Part>,
+}
+
+#[derive(Deserialize)]
+pub struct Part {
+    pub window: Option<Window>,
 }
 
 pub struct Cluster<'a> {
@@ -49,6 +55,8 @@ pub struct Cluster<'a> {
     pub repository_folder: PathBuf,
     pub source: Repository,
     pub clients: Clients,
+    /// Version of PostgreSQL in a run that proves its archive.
+    pub postgres: Option<u8>,
     /// Present while the cluster encrypts its traffic.
     pub capture: Option<Capture>,
     /// Name of the node that takes no commands now.
@@ -84,6 +92,7 @@ impl<'a> Cluster<'a> {
             source,
             clients: Clients::start(&addresses),
             capture: None,
+            postgres: None,
             away: None,
             releases: 0,
             stated_ms: BTreeMap::new(),
@@ -93,6 +102,33 @@ impl<'a> Cluster<'a> {
             verified: BTreeSet::new(),
             print,
         }
+    }
+
+    /// Returns the names of the file and the image of PostgreSQL.
+    pub fn image(&self) -> (String, String) {
+        match self.postgres {
+            None | Some(15) => ("postgres".into(), "postgres:15".into()),
+            Some(version) => (
+                format!("debian-postgres-{version}"),
+                format!("debian-postgres:{version}"),
+            ),
+        }
+    }
+
+    /// Returns [`Store::service`] with that image.
+    pub fn service(&self, store: Store, published: u16) -> Value {
+        let mut service = store.service(published);
+        if store == Store::Db {
+            service["image"] = self.image().1.into();
+        }
+        service
+    }
+
+    /// Returns false while the cluster runs a release without `point_in_time`.
+    pub fn has_archives(&self) -> Result<bool> {
+        Ok(clusterctl(self.entry(), "volume restore --help")?
+            .stdout
+            .contains("--at "))
     }
 
     /// Returns the node on which commands run.

@@ -81,7 +81,7 @@ pub fn lose_all(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.insist("restore --resume").map(drop)
 }
 
-fn join(cluster: &Cluster<'_>, node: Node<'_>) -> Result<()> {
+pub fn join(cluster: &Cluster<'_>, node: Node<'_>) -> Result<()> {
     let manager = cluster.entry();
     poll(&format!("{} has joined", node.name()), || {
         let token = clusterctl(manager, "join-token -q manager")?.checked()?;

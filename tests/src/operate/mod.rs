@@ -5,6 +5,7 @@
 //! valid run, which lets [`shorten`] drop the steps that a failure doesn't need.
 
 mod actions;
+mod archive;
 mod checks;
 mod clients;
 mod cluster;
@@ -20,7 +21,12 @@ mod storage;
 pub use clients::{Clients, Record, read};
 pub use stack::Store;
 
-use std::{path::Path, time::Instant};
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Instant,
+};
 
 use anyhow::Result;
 
@@ -54,8 +60,12 @@ impl Failure {
 }
 
 /// Runs the steps in a new lab, and passes a line about each step and command to `print`. `programs` is a folder with the
-/// `clusterd` and `clusterctl` under test.
-pub fn run(steps: &[Step], programs: &Path, print: &dyn Fn(&str)) -> Result<(), Failure> {
+/// `clusterd` and `clusterctl` under test. With a version of PostgreSQL, pgbench runs too, and twenty seconds are restored.
+pub fn run(
+    steps: &[Step],
+    programs: (&Path, Option<u8>),
+    print: &dyn Fn(&str),
+) -> Result<(), Failure> {
     let mut begun = 0;
     run_in_lab(steps, programs, print, &mut begun).map_err(|error| Failure {
         steps: begun,
@@ -65,7 +75,7 @@ pub fn run(steps: &[Step], programs: &Path, print: &dyn Fn(&str)) -> Result<(), 
 
 fn run_in_lab(
     steps: &[Step],
-    tested: &Path,
+    (tested, postgres): (&Path, Option<u8>),
     print: &dyn Fn(&str),
     begun: &mut usize,
 ) -> Result<()> {
@@ -77,6 +87,7 @@ fn run_in_lab(
     let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
     let storage = S3Server::listen(lab.host_address()?, &[])?;
     let mut cluster = Cluster::new(&lab, &storage, Repository::start(&lab)?, print);
+    cluster.postgres = postgres;
     let mut all = || {
         checks::encryption::switch(&mut cluster)?;
         stack::set_up(&mut cluster)?;
@@ -97,9 +108,16 @@ fn run_in_lab(
             let counts = cluster.clients.take_counts();
             print(&format!("   {} s; {counts}", start.elapsed().as_secs()));
         }
-        checks::at_end(&mut cluster)
+        Ok(())
     };
-    let result = all();
+    let is_over = AtomicBool::new(postgres.is_none());
+    let result: Result<()> = thread::scope(|scope| {
+        scope.spawn(|| archive::pgbench(&lab, &is_over));
+        let result = all();
+        is_over.store(true, Ordering::Relaxed);
+        result
+    });
+    let result = result.and_then(|()| checks::at_end(&mut cluster));
     if result.is_err() {
         cluster.print_state();
     }

@@ -152,7 +152,7 @@ pub fn edited_release(
     };
     let mut stack = json!({
         "services": {
-            "db": Store::Db.service(Store::Db.port()),
+            "db": cluster.service(Store::Db, Store::Db.port()),
             "ledger": Store::Ledger.service(Store::Ledger.port()),
             "web": {
                 "image": image,
@@ -180,6 +180,9 @@ pub fn edited_release(
     if cluster.releases > 1 {
         stack["volumes"]["db"]["x-backup"] =
             json!({"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}});
+        if cluster.has_archives()? {
+            stack["volumes"]["db"]["x-backup"]["point_in_time"] = "1h".into();
+        }
     }
     if release == Release::CrashingStore {
         stack["services"]["ledger"]["command"] = json!(["raise SystemExit(1)"]);
@@ -212,7 +215,7 @@ pub fn credentials(cluster: &Cluster<'_>) -> Result<String> {
 
 /// Loads the images, creates the repository, deploys the first two releases, and waits until all of it works.
 pub fn set_up(cluster: &mut Cluster<'_>) -> Result<()> {
-    for image in ["busybox", "postgres"] {
+    for image in ["busybox", &cluster.image().0] {
         cluster.ok(&format!("image load -i {}", paths::image(image)?.display()))?;
     }
     let (credentials, location) = (credentials(cluster)?, &cluster.repository);

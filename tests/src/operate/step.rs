@@ -37,6 +37,12 @@ pub enum Action {
     Backup(Store),
     /// Restores the oldest snapshot.
     Restore(Store),
+    /// Drops the clients' table, and returns to the second before.
+    RestoreAt,
+    /// Does the same after a release, with a rollback.
+    RollbackAt,
+    /// Destroys the database's node with its disk, and continues from the archive.
+    Burn,
     /// Restores the oldest snapshot, and puts the replaced data back.
     PutBack(Store),
     /// Deletes a file with data from the repository, and backs up again.
@@ -127,6 +133,7 @@ fn actions() -> Vec<Vec<Action>> {
         Release::ALL.map(Action::Release).into(),
         vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
+        vec![Action::RestoreAt, Action::RollbackAt, Action::Burn],
         vec![Action::Promote],
         vec![Action::Prune, Action::Redeploy, Action::Undelete],
         vec![Action::FollowCures],
@@ -218,6 +225,9 @@ impl fmt::Display for Action {
             Self::Backup(store) => write!(f, "backup {}", store.key()),
             Self::Restore(store) => write!(f, "restore {}", store.key()),
             Self::PutBack(store) => write!(f, "put-back {}", store.key()),
+            Self::RestoreAt => write!(f, "restore-at"),
+            Self::RollbackAt => write!(f, "rollback-at"),
+            Self::Burn => write!(f, "burn"),
             Self::LosePack => write!(f, "lose-pack"),
             Self::EmptyVolume => write!(f, "empty db"),
             Self::Thin(store) => write!(f, "thin {}", store.key()),

@@ -6,6 +6,7 @@ mod leftovers;
 pub mod protection;
 pub mod serving;
 pub mod snapshots;
+pub mod times;
 pub mod warnings;
 pub mod writes;
 
@@ -26,6 +27,8 @@ pub enum Check {
     Cures,
     /// Each listed snapshot can be restored, opens, and has the writes before its instant.
     Snapshots,
+    /// Random seconds of the database's archive have exactly the rows of that time.
+    Times,
     /// The database's volume has its standby copy and its scheduled backups.
     Protection,
     /// A change that takes data or its protection away prints a warning, and such a commit is refused.
@@ -80,5 +83,10 @@ pub(super) fn at_end(cluster: &mut Cluster<'_>) -> Result<()> {
     (cluster.print)("end: all snapshots, and the removal");
     cluster.verified.clear();
     snapshots::check(cluster)?;
+    let count = if cluster.postgres.is_some() { 20 } else { 2 };
+    if cluster.has_archives()? {
+        super::archive::protect(cluster, "automatic", 5_000)?;
+        times::check(cluster, count)?;
+    }
     leftovers::check(cluster)
 }

@@ -1,5 +1,7 @@
 //! Each snapshot that is listed can be restored, opens, and has the writes that were acknowledged before its instant.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 
@@ -32,17 +34,18 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
     Ok(())
 }
 
-fn verify(cluster: &Cluster<'_>, store: Store, snapshot: &Snapshot) -> Result<()> {
+/// Restores a store as a new volume, and returns its writes. `choice` is an option of `volume restore`.
+pub fn open(cluster: &Cluster<'_>, store: Store, choice: &str) -> Result<BTreeSet<u64>> {
     // An election makes any command fail for a moment.
     let ok = |line: &str| {
         poll("it succeeds", || {
             clusterctl(cluster.entry(), line)?.checked()
         })
     };
-    let (id, name) = (&snapshot.id, store.name());
-    ok(&format!("volume restore --snapshot {id} --as probe {name}"))?;
+    let name = store.name();
+    ok(&format!("volume restore {choice} --as probe {name}"))?;
     let probe = json!({
-        "services": {"store": store.service(PORT)},
+        "services": {"store": cluster.service(store, PORT)},
         "volumes": {store.key(): {"external": true, "name": "probe"}},
     });
     let file = stack::write(cluster, "probe.yml", &probe.to_string())?;
@@ -51,6 +54,14 @@ fn verify(cluster: &Cluster<'_>, store: Store, snapshot: &Snapshot) -> Result<()
     let found = poll("it opens", || clients::read(store, address))?;
     ok("stack rm probe")?;
     ok("volume rm probe")?;
+    Ok(found)
+}
+
+fn verify(cluster: &Cluster<'_>, store: Store, snapshot: &Snapshot) -> Result<()> {
+    let (found, name) = (
+        open(cluster, store, &format!("--snapshot {}", snapshot.id))?,
+        store.name(),
+    );
     let acknowledged = &cluster.clients.record(&name).acknowledged;
     match describe_loss(acknowledged, &found, Some(snapshot.taken_at)) {
         Some(loss) => bail!("it {loss}"),

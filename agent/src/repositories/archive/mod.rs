@@ -22,9 +22,10 @@ use api::convert;
 use api::model::{CopyId, Descent, LogArchive, Retained, ServiceId};
 use api::proto::{ArchiveRequest, ArchivedPart, SnapshotPart};
 use repository::Fold;
-use repository::archive::Base;
+use repository::archive::{Base, Span};
 use repository::postgres::DataFolder;
-use server::Server;
+use rpc::messages::refusal;
+use server::{Server, Trouble};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::AtomicU32;
@@ -33,8 +34,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Code, Status};
 
+/// Number of failed removals of a slot after which the leader gets the reason.
+const END_ATTEMPTS: u32 = 10;
 /// Longest wait for an upload on request.
 const FLUSH_BOUND: Duration = Duration::from_secs(30);
 
@@ -55,6 +58,8 @@ struct Archive {
     examine: Notify,
     /// Identity of the last archive that the upkeep has found broken.
     broken: watch::Sender<String>,
+    /// Last piece that was uploaded.
+    uploaded: watch::Sender<Span>,
     /// Weight of the pieces since the last fold.
     unfolded: AtomicU32,
     folding: Arc<tokio::sync::Mutex<()>>,
@@ -151,6 +156,7 @@ impl Archives {
             flushes,
             examine: Notify::new(),
             broken: watch::Sender::default(),
+            uploaded: watch::Sender::default(),
             unfolded: AtomicU32::new(upkeep::FOLD_WEIGHT),
             folding: self.folding.clone(),
             stop: self.stop.child_token(),
@@ -218,11 +224,17 @@ pub(super) async fn end(node: &NodeContext, request: ArchiveRequest) -> Result<(
     if folders.is_ok_and(|folders| folders.iter().all(|folder| folder.archives().is_empty())) {
         return Ok(());
     }
+    let mut failures = 0;
     loop {
-        if let Ok(server) = Server::find(node, name, &writers).await
-            && slot::remove(&server).await.is_ok()
-        {
-            return Ok(());
+        match async { slot::remove(&Server::find(node, name, &writers).await?).await }.await {
+            Ok(()) => return Ok(()),
+            Err(Trouble::Failed(reason) | Trouble::Unsuitable(reason))
+                if failures >= END_ATTEMPTS =>
+            {
+                return Err(refusal(Code::FailedPrecondition, reason));
+            }
+            Err(Trouble::Stopped) => failures = 0,
+            Err(_) => failures += 1,
         }
         tokio::time::sleep(shipper::INTERVAL).await;
     }
@@ -236,24 +248,22 @@ pub(super) fn base(files: &Path, part: &SnapshotPart, settings: &ArchivedPart) -
             .archives()
             .into_iter()
             .find(|id| slot::is_of_line(id, line))?;
-        // The volume may also contain a copy of the data folder.
+        // The volume may also contain a copy of the data folder, or that of an earlier version.
         let is_original = folder
             .lines(server::PID_FILE)
             .get(1)
             .is_some_and(|path| Path::new(path).ends_with(&folder.subpath));
-        let position = folder.control().ok()?.checkpoint;
+        let control = folder.control().ok()?;
         Some((
-            is_original,
+            (is_original, control.written_at),
             Base {
                 archive,
                 folder: folder.subpath,
-                position,
+                position: control.checkpoint,
                 window_ms: settings.window_ms,
                 images: settings.images.clone(),
             },
         ))
     });
-    bases
-        .max_by_key(|(is_original, base)| (base.position, *is_original))
-        .map(|(_, base)| base)
+    bases.max_by_key(|(rank, _)| *rank).map(|(_, base)| base)
 }

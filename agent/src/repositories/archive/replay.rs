@@ -33,10 +33,10 @@ const PREFIX: &str = "replay-";
 /// The service's own settings may need its files, its libraries and all of the node's memory. The node syncs the files.
 const REPLAY: &str = r#"
 echo "select 'replayed=' || (pg_last_wal_replay_lsn() - '0/0')" | postgres --single -D /replay -c config_file=/dev/null \
-    -c restore_command=false -c recovery_target_timeline=current -c hot_standby=off -c archive_mode=off -c fsync=off \
-    -c shared_preload_libraries= -c session_preload_libraries= -c shared_buffers=256MB -c huge_pages=off -c wal_recycle=off \
+    -c restore_command=false -c recovery_target_timeline=current -c hot_standby=off -c fsync=off \
+    -c session_preload_libraries= -c shared_buffers=256MB -c huge_pages=off -c wal_recycle=off \
     -c wal_level=logical -c track_commit_timestamp=on -c max_prepared_transactions=1000 -c max_replication_slots=100 \
-    -c search_path=pg_catalog -c log_destination=stderr -c log_min_messages=fatal -c log_line_prefix= template1"#;
+    -c search_path=pg_catalog -c log_min_messages=fatal -c log_line_prefix= template1"#;
 
 /// A volume whose snapshot is on the disk.
 pub(in crate::repositories) struct Replay<'a> {
@@ -88,7 +88,7 @@ impl Replay<'_> {
         let reached = self
             .with_any_image([&base.images, self.images].concat(), &path)
             .await?;
-        if !exact.contains(&reached) || folder.control().map_err(refused)?.shut_down_at.is_none() {
+        if !exact.contains(&reached) || !folder.control().map_err(refused)?.is_shut_down {
             let (title, time) = (data_title(self.source), format_timestamp(until));
             return Err(refusal(
                 Code::FailedPrecondition,
@@ -98,7 +98,7 @@ impl Replay<'_> {
                 ),
             ));
         }
-        blocking(move || nix::unistd::syncfs(folder.dir()).map_err(refused)).await
+        blocking(move || folder.end_recovery().map_err(refused)).await
     }
 
     /// Returns the refusal for an archive whose log can't be read after a position and time.

@@ -35,8 +35,8 @@ pub(super) struct Shipper<'a> {
     /// Stays after the server has ended, until the rest of its log is uploaded.
     server: Option<Server>,
     has_answered: bool,
-    /// The server has got the limit of its slots.
-    is_limited: bool,
+    /// Room on the disk from which the server's limit was computed.
+    limited_for: Option<u64>,
     /// Last piece of the archive. Before the first one, an empty span at the slot's position.
     last: Option<Span>,
 }
@@ -57,7 +57,7 @@ impl<'a> Shipper<'a> {
             archive,
             server: None,
             has_answered: false,
-            is_limited: false,
+            limited_for: None,
             last: None,
         }
     }
@@ -117,7 +117,7 @@ impl<'a> Shipper<'a> {
                 .as_ref()
                 .is_none_or(|known| known.container != server.container)
             {
-                self.is_limited = false;
+                self.limited_for = None;
             }
             (self.server, self.has_answered) = (Some(server), true);
         }
@@ -126,17 +126,19 @@ impl<'a> Shipper<'a> {
         if let Err(unsuitable) = facts.check(server) {
             if facts.has_slots() {
                 slot::remove(server).await?;
-                self.is_limited = false;
+                self.limited_for = None;
             }
             return Err(unsuitable);
         }
-        if !self.is_limited {
-            slot::limit(
-                server,
-                spare_bytes(&server.folder).saturating_add(facts.held_bytes()),
-            )
-            .await?;
-            self.is_limited = true;
+        let room = spare_bytes(&server.folder)
+            .saturating_add(facts.held_bytes())
+            .max(4 * slot::HELD_BYTES_MIN);
+        if self
+            .limited_for
+            .is_none_or(|known| room < known / 2 || known < room / 2)
+        {
+            slot::limit(server, room).await?;
+            self.limited_for = Some(room);
         }
         let last = match self.continuation(server, &facts).await? {
             Some(last) => last,
@@ -228,6 +230,7 @@ impl<'a> Shipper<'a> {
             piece = link.ask(Ship { folder, span }) => piece?,
             () = until_full => return Err(failed("the disk of the database is almost full")),
         };
+        self.archive.uploaded.send_replace(last.clone());
         let weight = if last.start < last.end {
             FOLD_WEIGHT
         } else {
@@ -243,12 +246,14 @@ impl<'a> Shipper<'a> {
             return Ok(true);
         };
         let control = server.folder.control().ok();
-        let Some((end, at)) =
-            control.and_then(|control| Some((control.checkpoint, control.shut_down_at?)))
-        else {
+        let Some((end, at)) = control.and_then(|control| {
+            control
+                .is_shut_down
+                .then_some((control.checkpoint, control.written_at))
+        }) else {
             return Ok(false);
         };
-        if last.end < end && continues(&server.folder, last, end) {
+        if (last.end, last.until) < (end, at) && continues(&server.folder, last, end) {
             while !self.upload(end, at).await? {}
             report(self.archive, Message::default(), false);
         }

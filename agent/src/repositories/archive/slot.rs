@@ -8,7 +8,7 @@ use repository::postgres::SLOT_PREFIX;
 use serde::Deserialize;
 
 /// Amount of log that the slot may keep on any disk. PostgreSQL itself keeps as much.
-const HELD_BYTES_MIN: u64 = 64 << 20;
+pub(super) const HELD_BYTES_MIN: u64 = 64 << 20;
 /// PostgreSQL rounds its limit down to segments of 16 MB. This remainder tells our limit from one that a user has set.
 const LIMIT_MARK_MB: u64 = 7;
 

@@ -60,6 +60,10 @@ async fn examine(archive: &Archive) -> Result<(), Status> {
     if known.id.is_empty() {
         return Ok(());
     }
+    // Only this shows that the last pieces are missing.
+    let uploaded = Some(archive.uploaded.borrow().clone())
+        .filter(|piece| piece.archive == known.id)
+        .unwrap_or_default();
     // A listing of a folder may miss a piece that is written meanwhile.
     for _ in 0..2 {
         let mut bases = archive
@@ -77,7 +81,7 @@ async fn examine(archive: &Archive) -> Result<(), Status> {
         if bases.is_empty() && known.base.is_empty() {
             return Ok(());
         }
-        bases.retain(|base| base.logs[&path].is_whole);
+        bases.retain(|base| base.logs[&path].is_whole && base.logs[&path].until >= uploaded.until);
         if let Some((first, last)) = bases.first().zip(bases.last()) {
             let since = RestoreWindow::first_second(&describe(first));
             archive.note(|report| {

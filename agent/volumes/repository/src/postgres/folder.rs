@@ -19,6 +19,9 @@ const DEPTH_MAX: usize = 3;
 const FOLDERS_MAX: usize = 1_000;
 /// Number of the bytes before a position by which the log's history is recognised.
 const TAIL_BYTES: u64 = 512;
+/// PostgreSQL always reads this file, which may have the target of an earlier recovery.
+const SETTINGS: &str = "postgresql.auto.conf";
+const SETTINGS_ASIDE: &str = "postgresql.auto.conf.clusterd";
 /// Limit of the small files that are read whole.
 const SMALL_BYTES_MAX: u64 = 8_192;
 
@@ -36,8 +39,10 @@ pub struct Control {
     /// Position of the last checkpoint's record.
     pub checkpoint: u64,
     pub timeline: u32,
-    /// Milliseconds since the epoch, if the server was shut down cleanly. No commit follows the checkpoint then.
-    pub shut_down_at: Option<i64>,
+    /// Time of the file, in milliseconds since the epoch.
+    pub written_at: i64,
+    /// The server was shut down cleanly, so no commit follows the checkpoint.
+    pub is_shut_down: bool,
 }
 
 fn beneath(dir: &File, path: &Path, flags: OFlag) -> io::Result<File> {
@@ -54,6 +59,16 @@ fn beneath(dir: &File, path: &Path, flags: OFlag) -> io::Result<File> {
     Ok(opened
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?
         .into())
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 fn path_of(file: &File) -> PathBuf {
@@ -75,7 +90,7 @@ impl DataFolder {
             (Vec::new(), VecDeque::from([PathBuf::new()]), FOLDERS_MAX);
         while let Some(subpath) = queue.pop_front() {
             match Self::open(volume, &subpath) {
-                Ok(folder) if folder.control().is_ok() => found.push(folder),
+                Ok(folder) if folder.file("PG_VERSION", false).is_ok() => found.push(folder),
                 Ok(folder) if subpath.iter().count() < DEPTH_MAX => {
                     let names = folder.names("").unwrap_or_default();
                     queue.extend(names.iter().take(room).map(|name| subpath.join(name)));
@@ -152,7 +167,8 @@ impl DataFolder {
         Ok(Control {
             checkpoint: number(&bytes, 32, 8),
             timeline: number(&bytes, 48, 4) as u32,
-            shut_down_at: (number(&bytes, 16, 4) == 1).then_some(written_at),
+            written_at,
+            is_shut_down: number(&bytes, 16, 4) == 1,
         })
     }
 
@@ -182,12 +198,22 @@ impl DataFolder {
 
     /// Lets the next server replay the log, even after a clean shutdown. The slots go, because the log doesn't advance them.
     pub fn request_recovery(&self) -> io::Result<()> {
-        match fs::remove_file(self.path().join("postmaster.pid")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => self
-                .create("recovery.signal")
-                .and_then(|_| self.remove_slots("")),
-        }
+        unless_missing(fs::remove_file(self.path().join("postmaster.pid")))?;
+        unless_missing(fs::rename(
+            self.path().join(SETTINGS),
+            self.path().join(SETTINGS_ASIDE),
+        ))?;
+        self.create("recovery.signal")?;
+        self.remove_slots("")
+    }
+
+    /// Gives the folder its settings back, and makes its files durable.
+    pub fn end_recovery(&self) -> io::Result<()> {
+        unless_missing(fs::rename(
+            self.path().join(SETTINGS_ASIDE),
+            self.path().join(SETTINGS),
+        ))?;
+        Ok(nix::unistd::syncfs(&self.dir)?)
     }
 
     pub fn log(&self) -> io::Result<Log<'_>> {

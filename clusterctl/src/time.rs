@@ -52,6 +52,39 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
     parse_time_in(text, now, TimeZone::system)
 }
 
+/// Does the same as [`parse_time`] for a time to which data returns, and prints how it reads one of another zone than UTC.
+///
+/// # Errors
+/// Also for a time of day that has not come yet. It may be of another zone, and yesterday's would undo a day.
+pub fn parse_restore_time(text: &str) -> Result<i64> {
+    let (now, zone) = (Timestamp::now(), TimeZone::system());
+    let at = restore_time(text, now, &zone)?;
+    if !zone.to_offset(now).is_zero() {
+        let local = Timestamp::from_millisecond(at)?.to_zoned(zone);
+        crate::screen::print(format_args!(
+            "{} here is {}.",
+            local.strftime("%F %T %Z"),
+            format_timestamp(at)
+        ));
+    }
+    Ok(at)
+}
+
+fn restore_time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<i64> {
+    // PostgreSQL's log ends its times with `UTC`.
+    let (bare, zone) = match text.strip_suffix("UTC").or(text.strip_suffix('Z')) {
+        Some(bare) => (bare.trim(), TimeZone::UTC),
+        None => (text.trim_end_matches("ago").trim(), zone.clone()),
+    };
+    if recent(&format!("today {bare}"), now, || zone.clone()).is_some_and(|today| today > now) {
+        let clock = now.to_zoned(zone).strftime("%T %Z");
+        bail!(
+            api::message!("{text} has not come yet, because it is {clock} now"; "for yesterday, use --at 'yesterday {text}'")
+        );
+    }
+    parse_time_in(bare, now, || zone.clone())
+}
+
 fn parse_time_in(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Result<i64> {
     let local = |_| zone().to_timestamp(text.parse()?);
     if let Ok(at) = text.parse::<Timestamp>().or_else(local) {
@@ -188,5 +221,34 @@ mod tests {
         assert!(ago(i64::MIN, now).ends_with("days ago"));
         assert_eq!(format_timestamp(i64::MAX), i64::MAX.to_string());
         assert!(format_interval_ms(u64::MAX).starts_with("2562047788015h"));
+    }
+
+    #[test]
+    fn a_restore_takes_yesterday_only_by_name() {
+        let (now, zone) = (
+            "2026-01-02T12:00:00Z".parse().unwrap(),
+            TimeZone::get("Europe/Berlin").unwrap(),
+        );
+        let read = |text| {
+            restore_time(text, now, &zone)
+                .map(format_timestamp)
+                .map_err(|error| error.to_string())
+        };
+        for text in [
+            "12:50",
+            "11:50 UTC",
+            "2026-01-02 11:50:00.123 UTC",
+            "2026-01-02T11:50:00Z",
+            "10 minutes ago",
+            "10m",
+        ] {
+            assert_eq!(read(text).as_deref(), Ok("2026-01-02T11:50:00Z"), "{text}");
+        }
+        assert!(
+            read("13:01")
+                .unwrap_err()
+                .contains("--at 'yesterday 13:01'")
+        );
+        assert_eq!(read("yesterday 13:01").unwrap(), "2026-01-01T12:01:00Z");
     }
 }

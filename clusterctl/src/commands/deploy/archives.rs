@@ -50,6 +50,10 @@ pub(super) async fn wait(client: &Client, stack: &StackSpec) -> Result<()> {
                         ))
                         .into_warning(),
                 );
+            } else if archive.base.is_empty() && !archive.id.is_empty() {
+                screen::remark(format!(
+                    "Volume {name} can return to any second after its first backup, which starts by itself."
+                ));
             }
         }
     }

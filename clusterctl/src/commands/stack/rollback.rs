@@ -73,7 +73,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         level: LEVEL,
         at: args
             .at
-            .map(|text| time::parse_time(&text, jiff::Timestamp::now()))
+            .map(|text| time::parse_restore_time(&text))
             .transpose()?,
     };
     if args.data {
@@ -142,6 +142,11 @@ fn describe_data(planned: &DeployStackReply, has_time: bool) {
             "Volume {} returns {target}, and loses all changes since then.",
             data.volume
         ));
+    }
+    if planned.data.iter().any(|data| data.replays) {
+        screen::print(
+            "A database's settings files, such as pg_hba.conf, return to its last backup before that time.",
+        );
     }
     for name in &planned.kept_data {
         screen::print(format_args!(

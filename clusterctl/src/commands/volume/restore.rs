@@ -84,9 +84,7 @@ struct Row<'a> {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let at = match args.at.as_deref() {
         Some("latest") => Some(LATEST),
-        at => at
-            .map(|text| time::parse_time(text, jiff::Timestamp::now()))
-            .transpose()?,
+        at => at.map(time::parse_restore_time).transpose()?,
     };
     if at.is_some() {
         crate::commands::level::require(client, LEVEL_0_5, "--at").await?;
@@ -170,8 +168,19 @@ pub fn outcome(status: &RestoreStatus) -> String {
         RestoreStep::Done => "Restored",
         _ => "Restoring",
     };
+    let others = output::join(status.volumes.iter().filter(|name| **name != state.source));
+    let (volumes, rest) = match state.replays && status.volumes.len() > 1 {
+        true => (
+            &state.source,
+            format!(
+                ", and {others} from snapshot {}",
+                short_snapshot(&state.snapshot)
+            ),
+        ),
+        false => (&volumes, String::new()),
+    };
     format!(
-        "{verb} {volumes} on node {} from {} {} ({}).",
+        "{verb} {volumes} on node {} from {} {} ({}){rest}.",
         status.node,
         match short_snapshot(&state.snapshot) {
             "" if bin_origin(&state.source).is_some() => "the data that was removed at".to_owned(),

@@ -185,13 +185,22 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
 /// Returns the line about a volume that a rollback has restored, or has failed to save.
 fn data_note(release: &Release, data: &ReleaseData) -> Option<Message> {
     let (name, snapshot) = (&data.volume, short_snapshot(&data.snapshot));
-    if release.saves_data && !data.failure.is_empty() {
-        return Some(warning!("the rollback goes on although {}", data.failure));
+    if (release.saves_data || release.is_applied()) && !data.failure.is_empty() {
+        let kind = if release.saves_data {
+            "rollback"
+        } else {
+            "release"
+        };
+        return Some(warning!("the {kind} goes on although {}", data.failure));
     }
-    let line = format!(
-        "Restored {name} from snapshot {snapshot}. {}",
-        data.restored.as_ref()?
-    );
+    let source = match data.replays {
+        true => format!(
+            "its archive, as of {}",
+            api::text::format_timestamp(data.taken_at.0)
+        ),
+        false => format!("snapshot {snapshot}"),
+    };
+    let line = format!("Restored {name} from {source}. {}", data.restored.as_ref()?);
     Some(line.trim_end().into())
 }
 
@@ -264,28 +273,10 @@ pub async fn rollback(
         .into());
     }
     if let Some(at) = request.at.filter(|_| request.with_data) {
-        let stack = &request.stack;
-        let running = |state: &State| {
-            lookup::releases(state, stack)?;
-            Ok::<_, Refusal>(
-                scheduler::releases::restore_point::running_at(
-                    state,
-                    stack,
-                    api::model::Timestamp(at),
-                )
-                .map(|release| release.number),
-            )
-        };
-        rollback.to = request.to.or(control.read_visible(running).await??);
-        rollback.data =
-            Some(super::repositories::point_in_time::of_stack(control, stack, at).await?);
-        if rollback.to.is_none() {
-            return Err(Refusal::first(api::message!(
-                "stack {stack} no longer has the release that ran at that time";
-                "choose one of {command} with --to" => stack_history(stack)
-            ))
-            .into());
-        }
+        let (number, data) =
+            super::repositories::point_in_time::of_stack(control, &request.stack, request.to, at)
+                .await?;
+        (rollback.to, rollback.data) = (Some(number), Some(data));
     }
     let target = |state: &State| {
         let release = lookup::rollback_target(state, rollback.stack, rollback.to)?;

@@ -164,7 +164,8 @@ texts! {
     TaskStatus: it => [it.message] + [it.message_marks];
     ListVolumesReply: it => [it.volumes];
     VolumeRow: it => [it.backup];
-    BackupState: it => [it.last, it.failure];
+    BackupState: it => [it.last, it.failure, it.archive];
+    LogArchive: it => [it.trouble] + [it.trouble_marks];
     VolumeBackup: it => [it.warning];
     FailedBackup: it => [it.message] + [it.message_marks];
     MoveStatus: it => [it.state, it.notes] + [it.notes_marks];

@@ -4,8 +4,8 @@ use super::volumes::Volumes;
 use api::advice;
 use api::findings::EVENT_WARNS_MS;
 use api::model::{
-    Advice, Command, Cure, Finding, FindingKind, LogArchive, Severity, Timestamp, data_title,
-    short_snapshot,
+    Advice, ClusterVolume, Command, Cure, Finding, FindingKind, LogArchive, Severity, Timestamp,
+    data_title, short_snapshot,
 };
 use api::state::State;
 use api::text::format_timestamp;
@@ -86,6 +86,20 @@ pub(super) fn findings(
     problem.into_iter().chain(failover).collect()
 }
 
+/// Returns the warning about a slot that outlasts `point_in_time`.
+pub(super) fn left_slot(volumes: &Volumes<'_>, volume: &ClusterVolume) -> Option<Finding> {
+    let (name, mut all) = (
+        &volume.name,
+        volume.backups.iter().flat_map(|record| &record.archive),
+    );
+    let archive = all.find(|archive| !archive.id.is_empty() && !archive.trouble.is_empty())?;
+    (archives::policy(volumes.state, name).is_none() && !archives::services(&volumes.observed, name).is_empty()).then(|| {
+        let cause = format!("the database in {} still has the replication slot of point_in_time, so its log grows: {}", data_title(name), archive.trouble.cause());
+        let cure = format!("correct the cause, or run this SQL there: select pg_drop_replication_slot('clusterd_{}')", archive.id);
+        volumes.subject(name).finding(Severity::Warning, FindingKind::Archive, cause, Cure::by_hand(cure))
+    })
+}
+
 /// Returns the notes of `doctor` with the window of each archive.
 pub(crate) fn windows(state: &State, now: Timestamp) -> Vec<Finding> {
     let volumes = Volumes::of(state);
@@ -97,13 +111,18 @@ pub(crate) fn windows(state: &State, now: Timestamp) -> Vec<Finding> {
         let has_gap = archive
             .broken_at
             .is_some_and(|at| Some(now.since_ms(at)) < copy.policy.point_in_time_ms);
+        let end = if archives::is_running(state, &volumes.observed, name, copy.node) {
+            ""
+        } else {
+            ", up to the stop of its database"
+        };
         let gap = if has_gap {
             ". Its archive has a gap before that"
         } else {
             ""
         };
         let cause = format!(
-            "{} can return to any second since {}{gap}",
+            "{} can return to any second since {}{end}{gap}",
             data_title(name),
             format_timestamp(archive.since?.0)
         );

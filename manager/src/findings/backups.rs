@@ -172,7 +172,14 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let archives = scheduled
         .iter()
         .flat_map(|copy| archives::findings(volumes, copy, now));
-    all.chain(archives).chain(repositories).collect()
+    let slots = observed
+        .volumes
+        .values()
+        .filter_map(|volume| archives::left_slot(volumes, volume));
+    all.chain(archives)
+        .chain(slots)
+        .chain(repositories)
+        .collect()
 }
 
 /// Returns the finding of a repository whose node is gone or down, or whose last check has failed.

@@ -1,6 +1,6 @@
 //! Gives nodes the repositories for the archives of their databases, and stores their reports.
 
-use super::{Due, Failure, History, Next, Outcome, Rules, Work};
+use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::leader::repositories::{Session, check_archives, cluster_of, find, holder};
 use api::convert::id_bytes;
@@ -98,12 +98,30 @@ impl Work for Job {
             ..ArchiveRequest::default()
         };
         let Some((line, name, _)) = &self.wanted else {
+            let records = state
+                .volumes()
+                .get(self.volume.as_str())
+                .map(|volume| &volume.backups);
+            let known = records
+                .into_iter()
+                .flatten()
+                .find_map(|record| record.archive.clone())
+                .unwrap_or_default();
             drop(state);
-            Session::without_repository(leader, self.node)?
+            let left = match Session::without_repository(leader, self.node)?
                 .client
                 .end_archive(request)
-                .await?;
-            return self.store(leader, None).await;
+                .await
+                .map_err(Failure::from)
+            {
+                Ok(_) => None,
+                Err(failure) if failure.cause == Cause::Refused => Some(LogArchive {
+                    trouble: failure.text.printable(1_000),
+                    ..known
+                }),
+                Err(failure) => return Err(failure),
+            };
+            return self.store(leader, left).await;
         };
         let repository = find(&state, name)?;
         let new = LogArchive {
@@ -145,7 +163,12 @@ impl Work for Job {
             let checked = LogArchive {
                 line: new.line,
                 repository: name.clone(),
-                id: format!("{:.64}", printable(&report.id)),
+                id: report
+                    .id
+                    .chars()
+                    .filter(char::is_ascii_hexdigit)
+                    .take(64)
+                    .collect(),
                 base: format!("{:.64}", printable(&report.base)),
                 trouble: report.trouble.printable(1_000),
                 ..report

@@ -142,6 +142,15 @@ impl Job {
         })
     }
 
+    /// Returns the transaction that completes one volume's part of the restore point without a backup.
+    fn noted(&self, state: &State, at: usize, data: &ReleaseData) -> Vec<Op> {
+        self.change(state, |release| {
+            let mut next = release.with_result(ReleaseResult::Deploying);
+            next.data[at] = data.clone();
+            next
+        })
+    }
+
     /// Returns the routes that can be tried now, each with its service.
     #[must_use]
     pub fn routes<'a>(&self, state: &'a State, now: Timestamp) -> Vec<(&'a Service, &'a Route)> {
@@ -302,17 +311,32 @@ impl Work for Job {
                     at: release.meta.created_at,
                 };
                 if let Some(data) = point.in_archive(leader, &state).await {
-                    let note = |release: &Release| {
-                        let mut next = release.with_result(ReleaseResult::Deploying);
-                        next.data[*at] = data.clone();
-                        next
-                    };
-                    return Ok(leader.commit(|state, _| self.change(state, note)).await?);
+                    return Ok(leader
+                        .commit(|state, _| self.noted(state, *at, &data))
+                        .await?);
                 }
                 match point.save(leader, &state).await {
                     Ok(snapshot) => {
                         return Ok(leader
                             .commit(|state, _| self.saved(state, &snapshot))
+                            .await?);
+                    }
+                    Err(failure)
+                        if point
+                            .policy(&state)
+                            .is_some_and(|policy| !policy.before_release) =>
+                    {
+                        let reason = format!(
+                            "the backup of {} has failed, so it has no restore point: {}",
+                            point.data.volume,
+                            inert(&failure.text)
+                        );
+                        let data = ReleaseData {
+                            failure: release_text(reason).to_string(),
+                            ..point.data.clone()
+                        };
+                        return Ok(leader
+                            .commit(|state, _| self.noted(state, *at, &data))
                             .await?);
                     }
                     Err(failure) => failure,
@@ -358,23 +382,23 @@ struct Point<'a> {
 }
 
 impl Point<'_> {
-    /// Returns the point as a time in the volume's archive, or `None` if `before_release` needs a backup.
-    async fn in_archive(&self, leader: &Leader, state: &State) -> Option<ReleaseData> {
+    /// Returns the volume's next policy, if that has `point_in_time`.
+    fn policy<'s>(&'s self, state: &'s State) -> Option<&'s BackupPolicy> {
         let name = &self.data.volume;
         let of_file = self
             .release
             .file
             .as_ref()
             .and_then(|file| file.policies.get(name)?.backup.as_ref());
-        let policy = of_file
+        of_file
             .or(archives::policy(state, name))
-            .filter(|policy| policy.point_in_time_ms.is_some())?;
-        let Some((node, archive)) = self.archive(state, policy) else {
-            return (!policy.before_release).then(|| ReleaseData {
-                failure: "its archive has no first backup yet".into(),
-                ..self.data.clone()
-            });
-        };
+            .filter(|policy| policy.point_in_time_ms.is_some())
+    }
+
+    /// Returns the point as a time in the volume's archive, or `None` if it needs a backup.
+    async fn in_archive(&self, leader: &Leader, state: &State) -> Option<ReleaseData> {
+        let (name, policy) = (&self.data.volume, self.policy(state)?);
+        let (node, archive) = self.archive(state, policy)?;
         let request = FlushArchiveRequest {
             name: name.clone(),
             examine: false,

@@ -4,9 +4,10 @@
 //! For a volume with an archive, it is a time in that archive.
 
 use crate::volumes::backups::current_copies;
-use crate::volumes::{SlotRef, archives, observe, policies};
+use crate::volumes::{SlotRef, observe, policies};
 use api::model::{
-    Command, Message, Release, ReleaseData, ReleaseResult, Service, Timestamp, short_snapshot,
+    Command, Message, Release, ReleaseData, ReleaseResult, Service, ServiceId, Timestamp,
+    short_snapshot,
 };
 use api::state::State;
 use api::text::shell_word;
@@ -31,10 +32,12 @@ pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
             data.extend(
                 current_copies(&observed, volume)
                     .into_iter()
-                    .filter(|(_, on)| {
+                    .filter(|(copy, _)| {
                         backup.before_release
-                            || archives::of(state, volume, on)
-                                .is_some_and(|archive| !archive.base.is_empty())
+                            || volume
+                                .backups_of(copy)
+                                .and_then(|record| record.archive.as_ref())
+                                .is_some_and(|archive| !archive.is_unsuitable)
                     })
                     .map(|(copy, _)| ReleaseData {
                         volume: name.clone(),
@@ -66,6 +69,20 @@ pub fn running_at<'a>(state: &'a State, stack: &str, at: Timestamp) -> Option<&'
         release.is_applied() && release.restore_point().all(|data| data.taken_at < at)
     });
     switched.find(|release| release.result != ReleaseResult::Failed)
+}
+
+/// Returns the volumes and folders that the services of a release write.
+#[must_use]
+pub fn written_by(release: &Release) -> BTreeSet<String> {
+    let slots = release.services.iter().flat_map(|spec| {
+        (1..=spec.mode.replicas().unwrap_or(1).max(1))
+            .map(|number| SlotRef::of_spec(ServiceId(0), spec, number))
+    });
+    slots
+        .flat_map(SlotRef::data)
+        .filter(|data| !data.mount.read_only)
+        .map(|data| data.name)
+        .collect()
 }
 
 /// Returns true if a stack's next restore point follows a failed release, and an earlier one has the data of the last that worked.

@@ -159,12 +159,16 @@ pub fn finish(
             used_at: now,
         });
         if let Some(place) = observed.place {
-            let origin = (!restore.snapshot.is_empty()).then(|| VolumeBackup {
-                at: restore.taken_at,
-                repository: restore.repository.clone(),
-                snapshot: restore.snapshot.clone(),
-                ..VolumeBackup::default()
-            });
+            // A snapshot of another volume is no backup of this one.
+            let origin =
+                (!restore.snapshot.is_empty() && restore.source == volume.name).then(|| {
+                    VolumeBackup {
+                        at: restore.taken_at,
+                        repository: restore.repository.clone(),
+                        snapshot: restore.snapshot.clone(),
+                        ..VolumeBackup::default()
+                    }
+                });
             volume.set_line(node.id, Line::continued(restore.copy, place, origin));
         }
         volume.last_restore = Some(VolumeRestore {

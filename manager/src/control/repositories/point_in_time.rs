@@ -1,18 +1,19 @@
-//! Chooses the bases from which databases return to a time. Pure, except [`of_stack`].
+//! Chooses the bases from which databases return to a time. The functions that read no repository are pure.
 
 use super::{repository_for, restore_plan, snapshots};
-use crate::control::Control;
+use crate::control::{Control, lookup};
 use crate::jobs::archives::refresh;
 use crate::leader::repositories::{cluster_of, generation};
 use crate::refusal::Refusal;
 use api::model::{
-    ReleaseData, RestoreWindow, Timestamp, data_title, nearest_times, short_snapshot,
+    ReleaseData, Repository, RestoreWindow, Timestamp, data_title, nearest_times, short_snapshot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::State;
 use api::text::format_timestamp;
 use api::{advice, message};
-use scheduler::volumes::{archives, backups, observe};
+use scheduler::releases::restore_point;
+use scheduler::volumes::archives;
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -102,17 +103,66 @@ pub(super) fn check_end(
     )))
 }
 
-/// Returns the data of a stack at a time: that second of each database, and the last snapshot before it of each other volume.
+/// Returns a volume's snapshots in its usual repository, or in another one whose archive has a time.
+pub(super) async fn read(
+    control: &Control,
+    usual: Option<&Repository>,
+    name: &str,
+    at: i64,
+) -> Result<Vec<VolumeSnapshot>, Status> {
+    let own = match usual {
+        Some(usual) => snapshots::read(control, usual, name).await?,
+        None => Vec::new(),
+    };
+    if own.iter().any(|base| reaches(base, name, at)) {
+        return Ok(own);
+    }
+    let (cluster, mut others) = control
+        .read(|state| {
+            (
+                cluster_of(state),
+                Vec::from_iter(state.repositories().values().cloned()),
+            )
+        })
+        .await?;
+    others.retain(|other| usual.is_none_or(|usual| usual.name != other.name));
+    for other in others {
+        let all = snapshots::read(control, &other, name)
+            .await
+            .unwrap_or_default();
+        if all
+            .iter()
+            .any(|base| base.cluster == cluster && reaches(base, name, at))
+        {
+            return Ok(all);
+        }
+    }
+    Ok(own)
+}
+
+/// Returns the release that a stack ran at a time, unless `to` names one, and its data: that second of each database, and the
+/// last snapshot before it of each other volume.
 pub(in crate::control) async fn of_stack(
     control: &Control,
     stack: &str,
+    to: Option<u32>,
     at: i64,
-) -> Result<Vec<ReleaseData>, Status> {
+) -> Result<(u32, Vec<ReleaseData>), Status> {
     let (state, mut data) = (control.read(State::clone).await?, Vec::new());
-    for name in saved_volumes(&state, stack) {
-        let repository = repository_for(&state, "", &name, "x-backup")?;
+    lookup::releases(&state, stack)?;
+    let release = match to {
+        Some(number) => lookup::release(&state, stack, number)?,
+        None => restore_point::running_at(&state, stack, Timestamp(at)).ok_or_else(|| {
+            Refusal::first(message!(
+                "stack {stack} keeps no release that ran at {}", format_timestamp(at);
+                "choose a later time, or one of {command} with --to" => stack_history(stack)
+            ))
+        })?,
+    };
+    for name in restore_point::written_by(release) {
+        let usual = repository_for(&state, "", &name, "").ok();
         refresh(control, &name).await;
-        let mut all = snapshots::read(control, &repository, &name).await?;
+        let mut all = read(control, usual.as_deref(), &name, at).await?;
         all.retain(|snapshot| generation(&state, snapshot).is_some());
         let replays = archives::policy(&state, &name).is_some()
             || all.iter().any(|base| reaches(base, &name, at));
@@ -143,21 +193,10 @@ pub(in crate::control) async fn of_stack(
         }));
     }
     match data.iter().any(|volume| volume.replays) {
-        true => Ok(data),
+        true => Ok((release.number, data)),
         false => Err(Refusal::first(
             message!("no volume of stack {stack} has point_in_time in x-backup"; "leave --at out"),
         )
         .into()),
     }
-}
-
-/// Returns the volumes that a stack writes, and that have a backup or an archive.
-fn saved_volumes(state: &State, stack: &str) -> Vec<String> {
-    let observed = observe(state);
-    let saved = observed.volumes.values().filter(|volume| {
-        let mut writers = backups::writers(&observed, &volume.name).into_iter();
-        !volume.backups.is_empty()
-            && writers.any(|service| service.spec.stack.as_deref() == Some(stack))
-    });
-    saved.map(|volume| volume.name.clone()).collect()
 }

@@ -84,8 +84,12 @@ pub async fn start(
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
         let repository = control.local.handle.read(chosen)?;
         crate::jobs::archives::refresh(control, &request.name).await;
-        let mut snapshots = snapshots::read(control, &repository, &request.name).await?;
-        if let Some(at) = request.at.filter(|at| *at != LATEST) {
+        let time = request.at.filter(|at| *at != LATEST);
+        let mut snapshots = match time.filter(|_| request.repository.is_empty()) {
+            Some(at) => point_in_time::read(control, Some(&repository), &request.name, at).await?,
+            None => snapshots::read(control, &repository, &request.name).await?,
+        };
+        if let Some(at) = time {
             snapshots =
                 control.read_own(|state| point_in_time::bases(state, &request, &snapshots, at))?;
         }
@@ -104,12 +108,14 @@ pub async fn start(
             ..request.clone()
         };
         let begin = |state: &State, _| {
-            find(state, &repository.name)?;
+            find(state, &chosen.repository)?;
             let (ops, answer) =
                 restore_plan::begin(state, &request, &snapshots, &mut rand::random)?;
             Ok(Change { ops, answer })
         };
         notes = control.change(begin).await?;
+        let taken_at = api::text::format_timestamp(chosen.at);
+        notes.extend(at.map(|_| api::message!("the database's settings files, such as pg_hba.conf, come from its backup of {taken_at}")));
         notes.extend(is_latest.then(|| api::message!("this restores the newest archived commits"; "to undo a mistake, add --at with a time before it")));
     }
     notes.extend(remark);

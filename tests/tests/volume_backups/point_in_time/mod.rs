@@ -166,6 +166,41 @@ volumes: {{db: {{x-backup: {{{BACKUP}, point_in_time: 1d, before_release: true}}
             "s_files returns only to its backup",
         )?;
         db.has_rows("1")?;
+        // The new archive may have no base yet.
+        node.write(&file.replace(", before_release: true", ""))?;
+        node.ok("V=4 c deploy s")?;
+        db.insert(4)?;
+        node.ok("c stack rollback --data --yes s")?;
+        db.has_rows("1")?;
         node.prints("c exec s_web env", "V=1")
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_second_data_folder_a_former_target_and_a_new_repository_spoil_no_restore() {
+    in_lab(1, |[node]| {
+        node.ok(&format!(
+            "for name in offsite other; do {} $name /srv/$name; done",
+            create(node)?
+        ))?;
+        let with = |folder: &str| {
+            file("point_in_time: 1d").replace(
+                "POSTGRES_USER:",
+                &format!("PGDATA: /var/lib/postgresql/data/{folder}, POSTGRES_USER:"),
+            )
+        };
+        Database::deploy(node, &with("old"))?.sql("select pg_switch_wal()")?;
+        let db = Database::deploy(node, &with("new"))?;
+        db.prints(SLOTS, "1")?;
+        db.sql("alter system set recovery_target_time = '2020-01-01 00:00+00'")?;
+        node.ok("c volume backup s_db")?;
+        db.wait_for_window()?;
+        let time = db.insert_archived(1)?;
+        node.deploy(&with("new").replace("to: offsite", "to: other"))?;
+        db.insert(2)?;
+        node.ok(&format!("c volume restore --at {time} s_db"))?;
+        db.has_rows("1")?;
+        db.prints("show recovery_target_time", "2020-01-01 00:00+00")
     });
 }

@@ -134,6 +134,7 @@ impl Volumes {
             fs::create_dir(data)?;
             fs::set_permissions(data, fs::Permissions::from_mode(0o755))?;
             volume_data::archive::unpack(&mut archive, data)?;
+            repository::postgres::leave_archives(data)?;
             // The client marks the end only if it has read everything.
             io::copy(&mut archive, &mut io::sink()).map(drop)
         });

@@ -168,7 +168,11 @@ impl Volumes {
             return Ok(());
         }
         kept_origin(aside).ok_or_else(|| VolumeError::NotFound(aside.to_owned()))?;
-        self.plain_files(aside)?;
+        let files = self.plain_files(aside)?;
+        if self.containers(aside).is_empty() {
+            repository::postgres::leave_archives(&files)
+                .map_err(VolumeError::io(name, "write to", &files))?;
+        }
         self.check_switchable(name, false)?;
         self.discard_restore(copy.id)?;
         create_parent(name, &dir)?;

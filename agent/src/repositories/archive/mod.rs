@@ -212,16 +212,23 @@ impl Archives {
     }
 }
 
+fn folders(node: &NodeContext, name: &str) -> Vec<DataFolder> {
+    rpc::blocking(|| {
+        Source::named(name)
+            .folder(&node.volumes)
+            .map(|root| DataFolder::find(&root))
+            .unwrap_or_default()
+    })
+}
+
 /// Removes the slots of a volume's database, once that runs.
 pub(super) async fn end(node: &NodeContext, request: ArchiveRequest) -> Result<(), Status> {
     let (name, writers) = (&request.name, writers(&request)?);
     wait_for_list(&node.volumes, |list| archived_line(list, name).is_none()).await?;
-    let folders = rpc::blocking(|| {
-        Source::named(name)
-            .folder(&node.volumes)
-            .map(|root| DataFolder::find(&root))
-    });
-    if folders.is_ok_and(|folders| folders.iter().all(|folder| folder.archives().is_empty())) {
+    if folders(node, name)
+        .iter()
+        .all(|folder| folder.archives().is_empty())
+    {
         return Ok(());
     }
     let mut failures = 0;
@@ -250,8 +257,9 @@ pub(super) fn base(files: &Path, part: &SnapshotPart, settings: &ArchivedPart) -
             .find(|id| slot::is_of_line(id, line))?;
         // The volume may also contain a copy of the data folder, or that of an earlier version.
         let is_original = folder
-            .lines(server::PID_FILE)
-            .get(1)
+            .text(server::PID_FILE)
+            .lines()
+            .nth(1)
             .is_some_and(|path| Path::new(path).ends_with(&folder.subpath));
         let control = folder.control().ok()?;
         Some((

@@ -17,7 +17,7 @@ use api::message;
 use api::model::{ContainerSpec, CopyId, data_title, nearest_times};
 use api::text::format_timestamp;
 use images::Image;
-use repository::postgres::{DataFolder, SLOT_PREFIX};
+use repository::postgres::{DataFolder, leave_archives};
 use repository::{FetchLog, FetchedLog, List, Restore, Snapshot};
 use rpc::messages::refusal;
 use runtime::oci::{LinuxNamespace, LinuxNamespaceType};
@@ -57,15 +57,13 @@ fn refused(error: impl ToString) -> Status {
 impl Replay<'_> {
     /// Replays the log up to a time. Without one, only removes our slot, which nothing would advance.
     pub async fn run(self, until: Option<i64>, reporter: &Reporter) -> Result<(), Status> {
-        let Some(base) = self.snapshot.base(&self.restored.path) else {
-            return until.map_or(Ok(()), |_| {
-                Err(refused("no archived log follows the snapshot"))
-            });
-        };
+        rpc::blocking(|| leave_archives(&self.restored.target)).map_err(refused)?;
+        let Some(until) = until else { return Ok(()) };
+        let base = self
+            .snapshot
+            .base(&self.restored.path)
+            .ok_or_else(|| refused("no archived log follows the snapshot"))?;
         let folder = DataFolder::open(&self.restored.target, &base.folder).map_err(refused)?;
-        let Some(until) = until else {
-            return blocking(move || folder.remove_slots(SLOT_PREFIX).map_err(refused)).await;
-        };
         let exact = match self
             .link
             .run(

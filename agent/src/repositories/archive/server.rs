@@ -11,6 +11,7 @@ use repository::postgres::DataFolder;
 use runtime::{ExecSpec, Runtime};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
@@ -71,10 +72,10 @@ fn no_programs() -> Trouble {
 
 pub(super) struct Server {
     runtime: Runtime,
-    pub container: String,
+    container: String,
     /// Host and port.
     address: [String; 2],
-    pub folder: DataFolder,
+    pub folder: Arc<DataFolder>,
 }
 
 impl Server {
@@ -95,9 +96,12 @@ impl Server {
             return Err(Trouble::Stopped);
         }
         let (mut trouble, mut has_data) = (failed("PostgreSQL doesn't run"), false);
-        for mut folder in rpc::blocking(|| DataFolder::find(&root)) {
+        for folder in rpc::blocking(|| DataFolder::find(&root))
+            .into_iter()
+            .map(Arc::new)
+        {
             has_data = true;
-            let lines = folder.lines(PID_FILE);
+            let lines = Vec::from_iter(folder.text(PID_FILE).lines().map(String::from));
             let [_, path, _, port, sockets, ..] = &lines[..] else {
                 continue;
             };
@@ -115,7 +119,7 @@ impl Server {
                         runtime: node.runtime.clone(),
                         container: container.id.clone(),
                         address: address.clone(),
-                        folder,
+                        folder: folder.clone(),
                     };
                     match server.sql("").await {
                         Ok(_) => return Ok(server),
@@ -123,7 +127,6 @@ impl Server {
                         // Another program that mounts the volume.
                         Err(_) => {}
                     }
-                    folder = server.folder;
                 }
             }
         }

@@ -15,6 +15,7 @@ use api::model::Message;
 use repository::archive::Span;
 use repository::postgres::DataFolder;
 use repository::{LastPiece, Ship};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -32,9 +33,14 @@ const SHUTDOWN_WAIT: Duration = Duration::from_secs(12);
 
 pub(super) struct Shipper<'a> {
     archive: &'a Archive,
-    /// Stays after the server has ended, until the rest of its log is uploaded.
+    /// Absent after a failure.
     server: Option<Server>,
-    has_answered: bool,
+    /// Stays after the server has ended, until the rest of its log is uploaded.
+    folder: Option<Arc<DataFolder>>,
+    /// The database is stopped, and nothing is left to upload.
+    is_complete: bool,
+    /// Position after the last commit that was found without the server.
+    searched: u64,
     /// Room on the disk from which the server's limit was computed.
     limited_for: Option<u64>,
     /// Last piece of the archive. Before the first one, an empty span at the slot's position.
@@ -56,7 +62,9 @@ impl<'a> Shipper<'a> {
         Self {
             archive,
             server: None,
-            has_answered: false,
+            folder: None,
+            is_complete: false,
+            searched: 0,
             limited_for: None,
             last: None,
         }
@@ -72,7 +80,6 @@ impl<'a> Shipper<'a> {
             loop {
                 let next = Instant::now() + INTERVAL;
                 let result = self.round(!waiting.is_empty()).await;
-                self.has_answered &= result.is_ok();
                 match &result {
                     Ok(None) => continue,
                     Ok(Some(_)) => report(archive, Message::default(), false),
@@ -102,27 +109,19 @@ impl<'a> Shipper<'a> {
 
     /// Returns the time up to which the archive is complete, or `None` if more log is waiting.
     async fn round(&mut self, is_requested: bool) -> Result<Option<i64>, Trouble> {
-        let archive = self.archive;
-        if !self.has_answered {
-            self.upload_rest().await?;
-            let writers = archive.orders.borrow().1.clone();
-            let found = Server::find(&archive.node, &archive.name, &writers).await;
-            if matches!(found, Err(Trouble::Stopped)) {
-                self.upload_rest().await?;
-                self.server = None;
+        let mut facts = match self.ask().await {
+            Ok(facts) => facts,
+            Err(trouble) => {
+                (self.server, self.limited_for) = (None, None);
+                self.upload_from_disk().await?;
+                if trouble == Trouble::Stopped && self.folder.take().is_some() {
+                    report(self.archive, Message::default(), false);
+                }
+                self.is_complete = trouble == Trouble::Stopped;
+                return Err(trouble);
             }
-            let server = found?;
-            if self
-                .server
-                .as_ref()
-                .is_none_or(|known| known.container != server.container)
-            {
-                self.limited_for = None;
-            }
-            (self.server, self.has_answered) = (Some(server), true);
-        }
-        let server = self.server.as_ref().ok_or(Trouble::Stopped)?;
-        let mut facts = slot::advance(server, self.last.as_ref()).await?;
+        };
+        let (archive, server) = (self.archive, self.server.as_ref().ok_or(Trouble::Stopped)?);
         if let Err(unsuitable) = facts.check(server) {
             if facts.has_slots() {
                 slot::remove(server).await?;
@@ -174,6 +173,17 @@ impl<'a> Shipper<'a> {
         Ok((!is_due || self.upload(end, facts.now).await?).then_some(facts.now))
     }
 
+    /// Advances the slot, and returns the state of the server.
+    async fn ask(&mut self) -> Result<Facts, Trouble> {
+        let (archive, writers) = (self.archive, self.archive.orders.borrow().1.clone());
+        let server = match self.server.take() {
+            Some(server) => server,
+            None => Server::find(&archive.node, &archive.name, &writers).await?,
+        };
+        (self.folder, self.is_complete, self.searched) = (Some(server.folder.clone()), false, 0);
+        slot::advance(self.server.insert(server), self.last.as_ref()).await
+    }
+
     /// Returns the piece that the server's log continues, or `None` if a new archive has to begin.
     async fn continuation(&self, server: &Server, facts: &Facts) -> Result<Option<Span>, Trouble> {
         let slot = facts.slot(self.archive.line, spare_bytes(&server.folder));
@@ -200,7 +210,7 @@ impl<'a> Shipper<'a> {
 
     /// Uploads log up to a position, which has all commits up to a time. Returns false if more is waiting.
     async fn upload(&mut self, end: u64, until: i64) -> Result<bool, Trouble> {
-        let (Some(server), Some(last)) = (&self.server, &mut self.last) else {
+        let (Some(data), Some(last)) = (&self.folder, &mut self.last) else {
             return Err(Trouble::Stopped);
         };
         let is_all = end - last.end <= ROUND_BYTES;
@@ -215,14 +225,11 @@ impl<'a> Shipper<'a> {
             until,
             ..last.clone()
         };
-        let (link, folder) = (
-            self.archive.link(),
-            path_of(server.folder.dir()).map_err(failed)?,
-        );
+        let (link, folder) = (self.archive.link(), path_of(data.dir()).map_err(failed)?);
         // The next round frees the disk, so it must not wait for a repository that doesn't answer.
         let until_full = async {
             sleep(3 * INTERVAL).await;
-            while spare_bytes(&server.folder) > 0 {
+            while spare_bytes(data) > 0 {
                 sleep(INTERVAL).await;
             }
         };
@@ -240,31 +247,51 @@ impl<'a> Shipper<'a> {
         Ok(is_all)
     }
 
-    /// Uploads the last commits of a server that was shut down. Returns false unless it was.
-    async fn upload_rest(&mut self) -> Result<bool, Trouble> {
-        let Some((server, last)) = self.server.as_ref().zip(self.last.as_ref()) else {
+    /// Uploads the commits of a server that has ended or accepts no connection. Returns false if further ones may follow.
+    async fn upload_from_disk(&mut self) -> Result<bool, Trouble> {
+        let (archive, id) = (self.archive, self.archive.report.borrow().id.clone());
+        // The database may have ended while clusterd was down.
+        if self.folder.is_none() && !self.is_complete {
+            let mut folders = super::folders(&archive.node, &archive.name).into_iter();
+            self.folder = folders
+                .find(|folder| folder.archives().contains(&id))
+                .map(Arc::new);
+        }
+        if self.folder.is_some() && self.last.is_none() && !id.is_empty() {
+            self.last = archive.link().ask(LastPiece { archive: id }).await?;
+        }
+        let Some((folder, last)) = self.folder.as_ref().zip(self.last.as_ref()) else {
             return Ok(true);
         };
-        let control = server.folder.control().ok();
-        let Some((end, at)) = control.and_then(|control| {
-            control
-                .is_shut_down
-                .then_some((control.checkpoint, control.written_at))
-        }) else {
-            return Ok(false);
+        let Ok(control) = folder.control() else {
+            return Ok(true);
         };
-        if (last.end, last.until) < (end, at) && continues(&server.folder, last, end) {
+        let commit = rpc::blocking(|| {
+            folder
+                .log()
+                .ok()?
+                .last_commit(control.checkpoint.max(self.searched))
+        });
+        let (end, at) = commit.unwrap_or((
+            control.checkpoint,
+            if control.is_shut_down {
+                control.written_at
+            } else {
+                0
+            },
+        ));
+        if (last.end, last.until) < (end, at) && continues(folder, last, end) {
             while !self.upload(end, at).await? {}
-            report(self.archive, Message::default(), false);
         }
-        Ok(true)
+        self.searched = self.searched.max(end);
+        Ok(control.is_shut_down)
     }
 
     /// Completes the archive of a database that is being removed, moved or replaced.
     pub async fn finish(&mut self) {
         let rest = async {
-            while self.upload_rest().await == Ok(false) {
-                sleep(Duration::from_millis(100)).await;
+            while self.folder.is_some() && self.upload_from_disk().await != Ok(true) {
+                sleep(Duration::from_millis(500)).await;
             }
         };
         let _ = timeout(SHUTDOWN_WAIT, rest).await;

@@ -4,13 +4,11 @@ use super::server::{Server, Trouble, failed};
 use api::message;
 use api::model::CopyId;
 use repository::archive::{Span, is_id};
-use repository::postgres::SLOT_PREFIX;
+use repository::postgres::{LIMIT_MARK_MB, SLOT_PREFIX};
 use serde::Deserialize;
 
 /// Amount of log that the slot may keep on any disk. PostgreSQL itself keeps as much.
 pub(super) const HELD_BYTES_MIN: u64 = 64 << 20;
-/// PostgreSQL rounds its limit down to segments of 16 MB. This remainder tells our limit from one that a user has set.
-const LIMIT_MARK_MB: u64 = 7;
 
 /// The state of a server.
 #[derive(Debug, Default, Deserialize)]

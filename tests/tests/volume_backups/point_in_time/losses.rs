@@ -54,7 +54,10 @@ fn the_last_commits_outlive_their_node_and_then_the_cluster() {
         |db, [manager, worker], server| {
             db.insert_archived(1)?;
             worker.0.replace_disk()?;
-            manager.prints_soon("c status", "its archive, which lacks only the last seconds")?;
+            manager.prints_soon(
+                "c status",
+                "its archive, which ends seconds before the outage",
+            )?;
             manager.ok(&cure("volume restore"))?;
             db.has_rows("1")?;
             db.wait_for_window()?;
@@ -101,5 +104,27 @@ fn a_failover_offers_the_commits_that_the_standby_lacks() {
         // Both histories have one timeline and the same positions.
         manager.ok(&format!("c volume restore --at {time} s_db"))?;
         db.has_rows("1 3")
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn the_log_of_a_database_that_was_killed_without_its_daemon_is_uploaded() {
+    with_bucket(&file("point_in_time: 1d"), |db, [manager, worker], _| {
+        db.insert(1)?;
+        let data = "/var/lib/clusterd/volumes/s_db/_data";
+        let script = "until [ -e $PGDATA/go ]; do sleep 0.2; done; psql -U app postgres -c 'insert into t values (2)'; rm $PGDATA/go; kill -QUIT 1";
+        worker.ok(&format!(
+            "docker exec -d $(docker ps -q) sh -c \"{}\"",
+            script.replace('$', "\\$")
+        ))?;
+        worker.0.kill()?;
+        worker.ok(&format!("touch {data}/go"))?;
+        worker.prints_soon(&format!("test ! -e {data}/postmaster.pid"), "")?;
+        manager.ok("c service scale -d s_db=0")?;
+        worker.0.start()?;
+        manager.prints_soon("c doctor", "up to the stop of its database")?;
+        manager.ok("c volume restore s_db; c service scale s_db=1")?;
+        db.has_rows("1 2")
     });
 }

@@ -201,6 +201,12 @@ fn a_second_data_folder_a_former_target_and_a_new_repository_spoil_no_restore() 
         db.insert(2)?;
         node.ok(&format!("c volume restore --at {time} s_db"))?;
         db.has_rows("1")?;
-        db.prints("show recovery_target_time", "2020-01-01 00:00+00")
+        db.prints("show recovery_target_time", "2020-01-01 00:00+00")?;
+        node.deploy(&with("new").replace("point_in_time: 1d", ""))?;
+        db.prints(SLOTS, "0")?;
+        node.ok("c volume restore $(c volume ls -q | grep aside)")?;
+        db.has_rows("1 2")?;
+        db.prints(SLOTS, "0")?;
+        db.prints("show max_slot_wal_keep_size", "-1")
     });
 }

@@ -12,7 +12,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::stat::Mode;
 use sha2::{Digest, Sha256};
 
-use super::{SLOT_PREFIX, number};
+use super::{Commits, LIMIT_MARK_MB, SLOT_PREFIX, number};
 
 /// Limits of the search in a volume. The official image of version 18 has its data in `18/docker`.
 const DEPTH_MAX: usize = 3;
@@ -147,12 +147,11 @@ impl DataFolder {
         }
     }
 
-    /// Returns the lines of a small file, or none if it can't be read.
-    pub fn lines(&self, name: &str) -> Vec<String> {
-        let text = self
-            .file(name, false)
-            .and_then(|file| io::read_to_string(file.take(SMALL_BYTES_MAX)));
-        text.unwrap_or_default().lines().map(String::from).collect()
+    /// Returns the content of a small file, or nothing if it can't be read.
+    pub fn text(&self, name: &str) -> String {
+        self.file(name, false)
+            .and_then(|file| io::read_to_string(file.take(SMALL_BYTES_MAX)))
+            .unwrap_or_default()
     }
 
     pub fn control(&self) -> io::Result<Control> {
@@ -184,7 +183,7 @@ impl DataFolder {
     }
 
     /// Removes the replication slots whose names have a beginning. No server may use the folder.
-    pub fn remove_slots(&self, beginning: &str) -> io::Result<()> {
+    pub(super) fn remove_slots(&self, beginning: &str) -> io::Result<()> {
         let slots = beneath(&self.dir, "pg_replslot".as_ref(), OFlag::O_DIRECTORY)?;
         for name in self
             .names("pg_replslot")?
@@ -194,6 +193,21 @@ impl DataFolder {
             fs::remove_dir_all(path_of(&slots).join(name))?;
         }
         slots.sync_all()
+    }
+
+    /// Turns our line in the settings into a comment.
+    pub(super) fn remove_limit(&self) -> io::Result<()> {
+        const START: &str = "\nmax_slot_wal_keep_size = '";
+        let text = self.text(SETTINGS);
+        let limit = text.split_once(START).and_then(|(before, rest)| {
+            Some((before.len(), rest.split('\'').next()?.parse::<u64>().ok()?))
+        });
+        match limit {
+            Some((offset, megabytes)) if megabytes % 16 == LIMIT_MARK_MB => self
+                .file(SETTINGS, true)?
+                .write_all_at(b"\n#", offset as u64),
+            _ => Ok(()),
+        }
     }
 
     /// Lets the next server replay the log, even after a clean shutdown. The slots go, because the log doesn't advance them.
@@ -287,6 +301,20 @@ impl Log<'_> {
             file.write_all_at(&bytes[part], offset)?;
         }
         Ok(())
+    }
+
+    /// Returns the position after the last commit that follows the start of a record, and a time just after that commit.
+    pub fn last_commit(&self, start: u64) -> Option<(u64, i64)> {
+        let mut commits = Commits::new(start, self.segment_bytes, i64::MAX);
+        while let Ok(bytes) = self.read(
+            commits.position
+                ..commits
+                    .position
+                    .checked_add(1)?
+                    .checked_next_multiple_of(1 << 20)?,
+        ) && commits.read(&bytes)
+        {}
+        (commits.cut > start).then(|| (commits.cut.next_multiple_of(8), commits.last_at + 1))
     }
 
     /// Returns a digest of the bytes before a position. Another history has other bytes there.

@@ -185,7 +185,9 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
 /// Returns the line about a volume that a rollback has restored, or has failed to save.
 fn data_note(release: &Release, data: &ReleaseData) -> Option<Message> {
     let (name, snapshot) = (&data.volume, short_snapshot(&data.snapshot));
-    if (release.saves_data || release.is_applied()) && !data.failure.is_empty() {
+    if (release.saves_data || release.is_applied() && !release.returns_data())
+        && !data.failure.is_empty()
+    {
         let kind = if release.saves_data {
             "rollback"
         } else {

@@ -22,7 +22,7 @@ fn title(copy: &DataCopy, now: Timestamp) -> String {
         // The stored time of a standby lags.
         CopyKind::Standby => format!("its standby copy on {}", copy.hostname),
         CopyKind::Snapshot if copy.is_following => {
-            "its archive, which lacks only the last seconds".into()
+            "its archive, which ends seconds before the outage".into()
         }
         CopyKind::Snapshot => format!("its backup of {age}"),
         CopyKind::Dump => format!("its dump of {age}"),

@@ -409,6 +409,13 @@ impl Point<'_> {
             taken_at: flushed.or((!policy.before_release).then(rpc::now))?,
             repository: archive.repository.clone(),
             snapshot: archive.base.clone(),
+            failure: if flushed.is_some() {
+                String::new()
+            } else {
+                format!(
+                    "the log of {name} can't be uploaded now, so a rollback with data works only after that upload"
+                )
+            },
             replays: true,
             ..self.data.clone()
         })

@@ -36,7 +36,7 @@ impl fmt::Display for Source {
         match self {
             Self::Archive { repository } => write!(
                 f,
-                "continues from its archive in {repository}, which lacks only the last seconds"
+                "continues from its archive in {repository}, which ends seconds before the outage"
             ),
             Self::Standby { node, taken_at } => {
                 write!(

@@ -50,6 +50,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
         .chain(super::databases::ROWS)
+        .chain(super::archives::ROWS)
         .chain(failover::ROWS)
         .chain(super::history::ROWS)
         .chain(super::dashboard::ROWS)
@@ -347,6 +348,7 @@ mod tests {
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &crate::bench::databases::ROWS[..],
+                &crate::bench::archives::ROWS[..],
                 &failover::ROWS[..],
                 &crate::bench::history::ROWS[..],
                 &crate::bench::dashboard::ROWS[..],

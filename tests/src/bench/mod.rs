@@ -3,6 +3,7 @@
 //! Both systems run the same image with the same command, receive requests over their own API, and are measured one
 //! after the other in the same run: figures of different runs or machines are hardly comparable.
 
+pub mod archives;
 pub mod backups;
 pub mod buildx;
 pub mod changes;

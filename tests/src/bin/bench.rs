@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use cluster_tests::{
     bench::{
-        System, backups, changes, databases, failover,
+        System, archives, backups, changes, databases, failover,
         figure::{Figure, ratios, table},
         floor, measure,
         ours::Ours,
@@ -28,7 +28,7 @@ use cluster_tests::{
     after_help = "Rows: release fifty deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
     published encrypted port-change routes route-requests bad-releases many-releases mistakes sources guard\n\
-    docker images buildx plan-100 volumes backups databases failover history dashboard floor-100.\n\
+    docker images buildx plan-100 volumes backups databases archives failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput\n  bench --earlier c822373f memory"
 )]
 struct Cli {
@@ -193,6 +193,7 @@ fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
         "volumes" => volumes::measure(bin_dir),
         row if backups::ROWS.contains(&row) => backups::measure(bin_dir, row),
         row if databases::ROWS.contains(&row) => databases::measure(bin_dir, row),
+        row if archives::ROWS.contains(&row) => archives::measure(bin_dir, row),
         "failover" => failover::measure(bin_dir),
         _ => services::requests(bin_dir),
     }

@@ -116,6 +116,32 @@ impl Scene {
         }));
     }
 
+    fn archive(&mut self, change: impl FnOnce(&mut api::model::LogArchive)) {
+        let schedule = api::model::Schedule::new("@daily", "").unwrap();
+        let backup = api::model::BackupPolicy {
+            repository: "offsite".into(),
+            schedule,
+            point_in_time_ms: Some(86_400_000),
+            ..Default::default()
+        };
+        self.policy(VolumePolicy {
+            backup: Some(backup),
+            ..VolumePolicy::default()
+        });
+        self.back_up(false);
+        let volume = self.volume();
+        let line = volume.line(&volume.copies[0]).start.line;
+        let archive = api::model::LogArchive {
+            line,
+            repository: "offsite".into(),
+            id: "7".into(),
+            base: "4f1c9a2e".into(),
+            ..Default::default()
+        };
+        volume.backups[0].due = Some(NOW);
+        change(volume.backups[0].archive.insert(archive));
+    }
+
     fn record<T: RecordContent>(&mut self, name: &str, content: T) {
         let mut state = State::from_tables(self.0.clone());
         let op = state.put_record(name, content);
@@ -344,6 +370,20 @@ fn losses() -> Scenes {
                     replays: false,
                     message: "no space left on device".into(),
                 });
+            }),
+        ),
+        (
+            "An upload of a database's log is late",
+            status(|scene| {
+                scene.archive(|archive| archive.trouble = "the bucket doesn't answer".into())
+            }),
+        ),
+        (
+            "An archive has lost its slot",
+            status(|scene| {
+                scene.archive(|archive| {
+                    (archive.base, archive.broken_at) = (String::new(), Some(EARLIER))
+                })
             }),
         ),
         (

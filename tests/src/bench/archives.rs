@@ -31,8 +31,8 @@ pub const ROWS: [&str; 2] = ["archives-load", "archives-idle"];
 
 /// Scale at which pgbench's tables have 1 GB.
 const SCALE: u64 = 64;
-const ROUNDS: usize = 3;
-const ROUND_SECONDS: u64 = 20;
+const ROUNDS: usize = 7;
+const ROUND_SECONDS: u64 = 12;
 const LONG_SECONDS: u64 = 600;
 const COUNT: &str = "psql -Atc 'select count(*) from pgbench_history'";
 const SETTINGS: [&str; 13] = [
@@ -56,12 +56,13 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     let (run, mut samples) = (
         Run {
             lab: &lab,
+            stack: "shop",
             divisor: divisor()?,
         },
         Samples::default(),
     );
     run.sh(&format!(
-        "clusterctl image load -i {}; install -d -o 999 /srv/peer",
+        "clusterctl image load -i {}; install -d -o 999 /srv/shop /srv/alone /srv/peer",
         paths::image("debian-postgres-17")?.display()
     ))?;
     let add =
@@ -81,6 +82,7 @@ type Add<'a> = &'a mut dyn FnMut(&str, &'static str, f64);
 
 struct Run<'a> {
     lab: &'a Lab,
+    stack: &'a str,
     divisor: u64,
 }
 
@@ -92,7 +94,8 @@ impl Run<'_> {
     /// Runs a script in the database's container.
     fn inside(&self, script: &str) -> Result<String> {
         self.sh(&format!(
-            "clusterctl exec shop_db gosu postgres sh -ec '{}'",
+            "clusterctl exec {}_db gosu postgres sh -ec '{}'",
+            self.stack,
             script.replace('\'', r"'\''")
         ))
     }
@@ -105,7 +108,7 @@ impl Run<'_> {
                 "image": "debian-postgres:17",
                 "command": ["-c", "archive_mode=on"],
                 "environment": SETTINGS,
-                "volumes": ["data:/var/lib/postgresql/data", "/srv/peer:/peer"],
+                "volumes": ["data:/var/lib/postgresql/data", format!("/srv/{}:/peer", self.stack)],
             }},
             "volumes": {"data": if is_ours { backup } else { json!({}) }},
         });
@@ -113,9 +116,7 @@ impl Run<'_> {
             self.lab.record().dir()?.join("stack.yml"),
             stack.to_string(),
         )?;
-        let last = "clusterctl volume ls --format json | jq -r '.[0].nodes[0].backup.snapshot'";
-        let before = self.sh(last)?;
-        self.sh("clusterctl deploy -c stack.yml shop")?;
+        self.sh(&format!("clusterctl deploy -c stack.yml {}", self.stack))?;
         let command = if is_peer {
             "pgbackrest archive-push %p"
         } else {
@@ -123,7 +124,7 @@ impl Run<'_> {
         };
         self.inside(&format!("until pg_isready -h 127.0.0.1; do sleep 0.2; done; psql -c \"alter system set archive_command = '{command}'\" -c 'select pg_reload_conf()'"))?;
         if is_ours {
-            self.sh(&format!("until [ $({last}) != {before} ] && clusterctl volume ls | grep 'its log'; do sleep 1; done"))?;
+            self.sh("until clusterctl volume ls | grep 'its log'; do sleep 1; done")?;
         }
         self.inside("psql -c checkpoint; sync").map(drop)
     }
@@ -139,37 +140,44 @@ impl Run<'_> {
         rate.context(output)
     }
 
+    /// Loads three databases in turn. With one, each of our rounds would follow a first backup, and measure that backup's writes.
     fn transactions(&self, add: Add<'_>) -> Result<()> {
         self.sh(&format!(
             "{}; clusterctl repository create bench /srv/ours",
             variables()
         ))?;
-        self.archive(false, false)?;
-        self.inside(&format!(
-            "pgbench -q --initialize --init-steps dtGpv --scale {}; pgbackrest stanza-create",
-            SCALE.div_ceil(self.divisor)
-        ))?;
+        let runs = [("-alone", "alone"), ("", "shop"), ("-pgbackrest", "peer")]
+            .map(|(name, stack)| (name, Run { stack, ..*self }));
+        for (_, run) in &runs {
+            run.archive(false, false)?;
+            run.inside(&format!(
+                "pgbench -q --initialize --init-steps dtGpv --scale {}; pgbackrest stanza-create",
+                SCALE.div_ceil(self.divisor)
+            ))?;
+            run.archive(run.stack == "shop", run.stack == "peer")?;
+        }
         for _ in 0..ROUNDS {
-            for (name, is_ours, is_peer) in [
-                ("-alone", false, false),
-                ("", true, false),
-                ("-pgbackrest", false, true),
-            ] {
-                self.archive(is_ours, is_peer)?;
+            for (name, run) in &runs {
                 add(
                     &format!("transactions{name}"),
                     "/s",
-                    self.pgbench(ROUND_SECONDS)?,
+                    run.pgbench(ROUND_SECONDS)?,
                 );
+                // The last upload must not slow down the next database.
+                run.inside("psql -c checkpoint; sleep 3; sync")?;
             }
         }
-        Ok(())
+        self.sh(
+            "clusterctl stack rm alone peer; clusterctl volume rm --permanent alone_data peer_data",
+        )
+        .map(drop)
     }
 
     /// Lets both archive the same load, after a backup by each.
     fn long_load(&self, add: Add<'_>) -> Result<()> {
         self.archive(true, true)?;
-        self.inside("pgbackrest backup --type=full")?;
+        self.sh("clusterctl volume backup shop_data")?;
+        self.inside("pgbackrest backup --type=full; sync")?;
         let daemon = self.lab.node(1).clusterd()?.context("no daemon")?.pid;
         let position = || {
             Ok::<f64, anyhow::Error>(

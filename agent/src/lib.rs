@@ -68,3 +68,4 @@ pub use orderly_stop::HAND_OVER_BOUND;
 pub use repositories::{RepositoryService, StateSnapshot};
 pub use saved_state::{SavedState, StorageError};
 pub use session::{Connect, MakeHello};
+pub use volume_data::spare_bytes;

@@ -31,9 +31,12 @@ const GROUPS: [(&str, &str); 9] = [
 
 /// Parses the command line, or prints help or an error and exits.
 pub fn parse() -> Cli {
+    let mut typed: Vec<_> = std::env::args_os().collect();
+    crate::commands::stack::clone::rename_host(&mut typed);
     // Rendering the groups takes time, so a valid command line skips it.
-    Cli::try_parse().unwrap_or_else(|error| {
-        let words = std::env::args_os()
+    Cli::try_parse_from(&typed).unwrap_or_else(|error| {
+        let words = typed
+            .iter()
             .skip(1)
             .map(|word| word.to_string_lossy().into_owned());
         if error.use_stderr()
@@ -45,7 +48,11 @@ pub fn parse() -> Cli {
             ));
             std::process::exit(error.exit_code());
         }
-        grouped().try_get_matches().err().unwrap_or(error).exit()
+        grouped()
+            .try_get_matches_from(&typed)
+            .err()
+            .unwrap_or(error)
+            .exit()
     })
 }
 

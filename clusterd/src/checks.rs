@@ -71,6 +71,11 @@ pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFa
     let read = move || -> anyhow::Result<MachineFacts> {
         let mut facts = requirements();
         add_disk(&mut facts, &state_dir);
+        let usage = agent::MachineUsage::read();
+        facts.available_memory_bytes = usage.memory_bytes_max - usage.memory_bytes;
+        facts.spare_disk_bytes = agent::spare_bytes(&state_dir.join("volumes"))
+            .or_else(|_| agent::spare_bytes(&state_dir))
+            .unwrap_or(0);
         facts.awaits_reboot |= succeeds(
             "timeout",
             &["3", "sh", "-c", support::kernel::DNF_ASKS_FOR_REBOOT],

@@ -100,6 +100,7 @@ async fn lead(control: Control, dispatch: Dispatch, stop: CancellationToken) {
         ),
         stop.run_until_cancelled(jobs::run_all(&control)),
         stop.run_until_cancelled(jobs::run::<crate::control::Switch>(&control)),
+        stop.run_until_cancelled(jobs::run::<crate::control::clones::Job>(&control)),
         stop.run_until_cancelled(one_off::collect(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),
         dispatch.lead(stop.clone())

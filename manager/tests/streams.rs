@@ -466,6 +466,7 @@ async fn a_followed_log_includes_new_tasks_and_ends_with_its_service() {
     // The tasks end with their node, so nothing of the service remains.
     boss.control()
         .remove_stack(RemoveStackRequest {
+            is_unused_copy: false,
             stack: "shop".into(),
         })
         .await

@@ -4,7 +4,7 @@ use super::link::{Link, Reporter};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, Source};
-use api::proto::{DataChunk, ReadDumpRequest};
+use api::proto::DataChunk;
 use bytes::BytesMut;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use repository::{Backup, ReadFile, Saved, Stream};
@@ -84,12 +84,15 @@ pub(super) async fn save(
 }
 
 /// Returns a dump. The stream has its end only if all of it was read and verified.
-pub(super) fn read(node: &NodeContext, request: ReadDumpRequest) -> Result<Chunks, Status> {
-    let link = Link::new(node, request.access)?;
+pub(super) fn read(
+    link: std::sync::Arc<Link>,
+    snapshot: String,
+    name: &str,
+) -> Result<Chunks, Status> {
     let (open_end, mut output) = pipe::pipe()?;
     let read = ReadFile {
-        snapshot: request.snapshot,
-        path: snapshots::dump_path(&request.name),
+        snapshot,
+        path: snapshots::dump_path(name),
         target: path_of(&open_end)?,
     };
     let (sender, chunks) = mpsc::channel(4);

@@ -26,7 +26,7 @@ impl Reporter {
         self.count(activity.into(), 0, 0);
     }
 
-    fn count(&self, activity: String, bytes: u64, bytes_total: u64) {
+    pub fn count(&self, activity: String, bytes: u64, bytes_total: u64) {
         self.0.send_replace(RepositoryReport {
             activity,
             bytes,
@@ -126,6 +126,7 @@ impl Link {
             ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {
                 refusal(Code::Aborted, text)
             }
+            ErrorKind::NoSpace => refusal(Code::ResourceExhausted, text),
             _ => refusal(Code::FailedPrecondition, text),
         }
     }

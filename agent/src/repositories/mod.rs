@@ -3,13 +3,16 @@
 //! - `link` runs operations in the repository's process, and `loans` lets it reach the folder of another node.
 //! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
 //! - `dump` saves and reads the output of a command, and `archive` the log of a database.
+//! - `load` turns a dump into files, in a container of `isolated`.
 //! - `state` saves and reads the snapshots of the cluster's state.
 //!
 //! Invariant: the node has a repository's secrets in memory only, and only during a call or while it archives a log there.
 
 mod archive;
 mod dump;
+mod isolated;
 mod link;
+mod load;
 mod loans;
 mod restore;
 mod save;
@@ -56,17 +59,20 @@ struct Worker {
     backups: Semaphore,
     /// Separate, so that no restore waits for a backup.
     restores: Semaphore,
+    /// Separate, so that no restore waits for the copy of a stack.
+    clones: Semaphore,
     loans: loans::Loans,
     archives: archive::Archives,
 }
 
 impl RepositoryService {
     pub(crate) fn new(node: Arc<NodeContext>) -> Self {
-        archive::replay::collect(&node);
+        isolated::Isolated::collect(&node);
         Self(Arc::new(Worker {
             node,
             backups: Semaphore::new(AT_ONCE),
             restores: Semaphore::new(AT_ONCE),
+            clones: Semaphore::new(1),
             loans: loans::Loans::default(),
             archives: archive::Archives::default(),
         }))
@@ -196,7 +202,12 @@ impl Repositories for RepositoryService {
     }
 
     async fn read_dump(&self, request: Request<ReadDumpRequest>) -> Reply<Chunks> {
-        dump::read(&self.0.node, request.into_inner()).map(Response::new)
+        let ReadDumpRequest {
+            access,
+            snapshot,
+            name,
+        } = request.into_inner();
+        dump::read(Arc::new(Link::new(&self.0.node, access)?), snapshot, &name).map(Response::new)
     }
 
     async fn save(&self, request: Request<SaveRequest>) -> Reply<Reports> {
@@ -227,7 +238,12 @@ impl Repositories for RepositoryService {
 
     async fn fill(&self, request: Request<FillRequest>) -> Reply<Reports> {
         Ok(self.reported(|worker, reporter| async move {
-            let _turn = turn(&worker.restores, &reporter).await;
+            let limit = if request.get_ref().clone_id.is_empty() {
+                &worker.restores
+            } else {
+                &worker.clones
+            };
+            let _turn = turn(limit, &reporter).await;
             restore::fill(&worker.node, request.into_inner(), &reporter).await?;
             Ok(RepositoryReport::default())
         }))

@@ -3,17 +3,20 @@
 
 use super::archive::replay::Replay;
 use super::link::{Link, Reporter};
-use super::{invalid, snapshots};
+use super::{invalid, load, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
+use crate::volumes::instant::{InstantError, Options, Source};
 use crate::volumes::{RestoredCopy, Volumes};
-use api::model::{Retained, short_snapshot};
+use api::model::{CLONE_CPU_SHARES, CLONE_LABEL, Labels, Retained, short_snapshot};
 use api::proto::{FillRequest, SwitchRequest};
 use api::{convert, proto};
 use repository::Restore;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
@@ -45,8 +48,14 @@ pub(super) async fn fill(
     request: FillRequest,
     reporter: &Reporter,
 ) -> Result<(), Status> {
+    let own_labels = Labels::from_iter(
+        (!request.clone_id.is_empty()).then(|| (CLONE_LABEL.into(), request.clone_id.clone())),
+    );
+    if request.snapshot.is_empty() && !own_labels.is_empty() {
+        return copy_present(node, &request, &own_labels, reporter).await;
+    }
     let link = (!request.snapshot.is_empty()).then(|| Link::new(node, request.access));
-    let link = link.transpose()?;
+    let link = link.transpose()?.map(Arc::new);
     for wanted in &request.copies {
         let copy = read(wanted)?;
         wait_for_list(&node.volumes, |list| list.restores.contains(&copy.id)).await?;
@@ -66,6 +75,18 @@ pub(super) async fn fill(
         };
         let volumes = node.volumes.clone();
         let filled = async {
+            if let Some(loader) = request.loader.clone() {
+                Box::pin(load::run(
+                    node,
+                    link.clone(),
+                    (&request.snapshot, &wanted.source),
+                    loader,
+                    &restore.target,
+                    reporter,
+                ))
+                .await?;
+                return blocking(move || sync(&restore.target).map(|()| Labels::new())).await;
+            }
             let restored = link.run(restore.clone(), reporter).await?;
             let replay = Replay {
                 node,
@@ -74,14 +95,16 @@ pub(super) async fn fill(
                 snapshot: &restored.snapshot,
                 restored: restore,
                 images: &request.images,
+                cpu_shares: (!own_labels.is_empty()).then_some(CLONE_CPU_SHARES),
             };
-            replay.run(wanted.until, reporter).await.map(|()| restored)
+            replay.run(wanted.until, reporter).await?;
+            Ok(snapshots::labels_of(&restored.snapshot, &wanted.source))
         };
         match filled.await {
-            Ok(restored) => {
+            Ok(mut labels) => {
                 // The labels would make a new volume a part of the original's stack.
-                let mut labels = snapshots::labels_of(&restored.snapshot, &wanted.source);
                 labels.retain(|_, _| wanted.source == wanted.name);
+                labels.extend(own_labels.clone());
                 blocking(move || volumes.complete_restore(&copy, labels)).await?;
             }
             Err(status) => {
@@ -92,6 +115,80 @@ pub(super) async fn fill(
         }
     }
     Ok(())
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    Ok(nix::unistd::syncfs(fs::File::open(folder)?)?)
+}
+
+/// Fills the copies with one instant of this node's volumes.
+async fn copy_present(
+    node: &NodeContext,
+    request: &FillRequest,
+    labels: &Labels,
+    reporter: &Reporter,
+) -> Result<(), Status> {
+    let copies = request
+        .copies
+        .iter()
+        .map(read)
+        .collect::<Result<Vec<_>, _>>()?;
+    wait_for_list(&node.volumes, |list| {
+        copies.iter().all(|copy| list.restores.contains(&copy.id))
+    })
+    .await?;
+    // Those of an interrupted attempt show another instant.
+    rpc::blocking(|| {
+        copies
+            .iter()
+            .try_for_each(|copy| node.volumes.discard_restore(copy.id))
+    })?;
+    let sources = Vec::from_iter(
+        request
+            .copies
+            .iter()
+            .map(|copy| Source::named(&copy.source)),
+    );
+    let options = Options {
+        pause_max: request.max_pause_ms.map(Duration::from_millis),
+        ..Options::default()
+    };
+    let spare = || volume_data::spare_bytes(node.volumes.dir()).unwrap_or(0);
+    let (at_first, mut take) = (
+        spare(),
+        std::pin::pin!(node.instants.take("clone", &sources, options)),
+    );
+    let taken = loop {
+        reporter.count(
+            "copying the files".into(),
+            at_first.saturating_sub(spare()),
+            0,
+        );
+        if let Ok(taken) = timeout(super::REPORT_INTERVAL, &mut take).await {
+            break taken;
+        }
+    };
+    let instant = taken.map_err(|error| {
+        Status::failed_precondition(match error {
+            InstantError::PauseTooLong(..) => {
+                format!("{error} (max_pause in x-backup); --at copies a backup without a pause")
+            }
+            _ => error.to_string(),
+        })
+    })?;
+    reporter.show("writing the files to the disk");
+    rpc::blocking(|| {
+        for (copy, staged) in copies.iter().zip(&instant.folders) {
+            let Some(target) = node.volumes.begin_restore(copy)? else {
+                continue;
+            };
+            fs::rename(&staged.path, &target)?;
+            repository::postgres::leave_archives(&target)?;
+            sync(&target)?;
+            node.volumes.complete_restore(copy, labels.clone())?;
+        }
+        Ok(())
+    })
 }
 
 /// Switches the copies in, and returns the new names of those that they replace. Or undoes an incomplete switch.

@@ -19,8 +19,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tonic::Status;
 
-/// Default time limit of the commands before and after the instant.
-const COMMAND_TIME: Duration = Duration::from_secs(3_600);
 const DAY_SECONDS: u64 = 86_400;
 
 pub(super) async fn run(
@@ -163,10 +161,8 @@ fn instant_options(request: &SaveRequest) -> Result<(Options, Option<Hook>), Sta
     let service = service.transpose().map_err(invalid)?;
     let is_writer =
         (request.command_service.as_ref()).is_some_and(|id| request.writers.contains(id));
+    let timeout = options.command_time();
     let hooks = |command: Vec<String>| {
-        let timeout = options
-            .timeout_ms
-            .map_or(COMMAND_TIME, Duration::from_millis);
         let service = service.filter(|_| !command.is_empty());
         Vec::from_iter(service.map(|service| Hook {
             service,

@@ -28,8 +28,10 @@ mod templates;
 use api::model::Reason;
 pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
+pub(crate) use prepare::secret_mounts;
 pub use probe::{CheckResult, Prober};
 pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMachine};
+pub(crate) use templates::expand as expand_templates;
 
 use crate::assignments::Desired;
 use crate::node_context::NodeContext;

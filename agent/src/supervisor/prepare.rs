@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Reason why a task can't run on this node.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PrepareError {
+pub(crate) enum PrepareError {
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error("{}", .0.full())]
@@ -111,7 +111,11 @@ pub(super) async fn prepare(
         payloads = wait_for_payloads(node, assigned) => payloads,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
-    let payloads = super::templates::expand(assigned, &node.hostname, payloads)?;
+    let payloads = super::templates::expand(
+        (&assigned.task, &assigned.template),
+        &node.hostname,
+        payloads,
+    )?;
     let owner = tokio::select! {
         owner = task_network::find_owner(node, assigned) => owner?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
@@ -267,7 +271,7 @@ impl FileWork {
 }
 
 /// Creates the files of the task's secrets and configs, and returns their mounts.
-fn secret_mounts(
+pub(crate) fn secret_mounts(
     references: &[PayloadRef],
     payloads: &PayloadMap,
     dir: &TaskDir,

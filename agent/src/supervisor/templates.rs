@@ -1,21 +1,21 @@
 //! Expands the secrets and configs of a task that are templates.
 
-use super::assigned_task::AssignedTask;
 use crate::container::{ContainerError, with_values};
 use crate::payloads::PayloadMap;
 use api::content_template::{self, Context};
+use api::model::{Task, TaskTemplate};
 
 /// Returns the contents of the task's files. A template that includes another one gets its text. `node` is this node's
 /// host name.
 ///
 /// # Errors
 /// If a template reads something that the task doesn't have.
-pub(super) fn expand(
-    assigned: &AssignedTask,
+pub(crate) fn expand(
+    (task, template): (&Task, &TaskTemplate),
     node: &str,
     stored: PayloadMap,
 ) -> Result<PayloadMap, ContainerError> {
-    let references = &assigned.template.payloads;
+    let references = &template.payloads;
     let files = references.iter().filter_map(|reference| {
         let (file, content) = (&reference.file, stored.get(&reference.payload)?);
         Some((file.source.kind, file.target.as_str(), content.as_bytes()))
@@ -28,11 +28,11 @@ pub(super) fn expand(
         else {
             continue;
         };
-        let output = with_values(&assigned.task, node, |values| {
+        let output = with_values(task, node, |values| {
             let context = Context {
                 values,
                 service_labels: &templating.service_labels,
-                env: &assigned.template.container.env,
+                env: &template.container.env,
                 files: &files,
             };
             rpc::blocking(|| content_template::expand(content.as_bytes(), &context))

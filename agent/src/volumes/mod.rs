@@ -43,7 +43,7 @@ pub use docker_folders::is_docker_installed;
 pub(crate) use docker_folders::notice as docker_folder_notice;
 pub use error::VolumeError;
 pub use local::{Removal, VolumeInfo, Volumes};
-pub(crate) use mounts::{MountsInput, prepare_mounts};
+pub(crate) use mounts::{MountsInput, prepare_mounts, seed_from_image};
 pub(crate) use paths::kinds as path_kinds;
 pub use plugins::PluginError;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};

@@ -106,6 +106,16 @@ pub(crate) fn prepare_mounts(
     Ok(preparation.made)
 }
 
+/// Gives an empty folder the owner and the files that an image has at a path, like a new volume.
+pub(crate) fn seed_from_image(
+    name: &str,
+    folder: &Path,
+    rootfs: &Path,
+    target: &str,
+) -> Result<(), VolumeError> {
+    directory::fill(name, folder, find_seed(rootfs, target).as_deref())
+}
+
 /// Returns the propagation that the user has chosen.
 fn propagation(mount: &Mount) -> Result<Option<Propagation>, VolumeError> {
     let Some(name) = mount

@@ -24,7 +24,7 @@ pub(super) fn read(
     };
     let mut backup = BackupPolicy::default();
     let options = &mut backup.options;
-    let (mut to, mut schedule, mut zone) = (None, None, None);
+    let (mut to, mut schedule, mut zone, mut rehearse) = (None, None, None, None);
     for key in fields.iter().filter(|key| !BACKUP.is_unset(key)) {
         match key.key {
             "to" => to = Some(key),
@@ -36,6 +36,9 @@ pub(super) fn read(
             "before" => options.before = command(report, key),
             "after" => options.after = command(report, key),
             "dump" => options.dump = command(report, key),
+            "load" => options.load = command(report, key),
+            "check" => options.check = command(report, key),
+            "rehearse" => rehearse = Some(key).filter(|key| !key.is_off()),
             "service" => {
                 let name = key.text(report, "the name of a service");
                 options.service = format!("{stack}_{}", name.unwrap_or_default());
@@ -62,6 +65,21 @@ pub(super) fn read(
             "remove dump",
         );
     }
+    if rehearse.is_some() && !options.dump.is_empty() && options.load.is_empty() {
+        report.refuse_with(
+            field,
+            "the rehearsal of a dump needs a command that loads it",
+            "add load: with a command that reads the dump from its standard input",
+        );
+    }
+    if rehearse.is_none() && !options.check.is_empty() {
+        report.refuse_with(
+            field,
+            "check runs only in a rehearsal",
+            "add rehearse: \"@weekly\", or remove check",
+        );
+    }
+    backup.rehearse = rehearse.and_then(|key| read_schedule(report, key, zone));
     match to.map(|key| key.text(report, "the name of a repository")) {
         None | Some(Some("")) => report.refuse_with(
             field,

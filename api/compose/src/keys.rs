@@ -273,6 +273,9 @@ pub(super) const BACKUP: Keys = Keys::new(&[
     "stop",
     "max_pause",
     "dump",
+    "load",
+    "rehearse",
+    "check",
     "binds",
 ]);
 

@@ -119,6 +119,7 @@ commands! {
         node_public_address(known: Vec<String>, node): None = "clusterctl node update --public-addr ADDRESS[ --public-addr {}] {}";
         node_rm_force(node): Data = "clusterctl node rm --force {}";
         rebalance(service): Pause = "clusterctl rebalance {}";
+        port_forward(service): None = "clusterctl port-forward {} 8080:80";
         repository_check(reads_data: bool, repository): None = "clusterctl repository check[ --read-data] {}";
         repository_create(repository): None = "clusterctl repository create {} LOCATION";
         repository_update(repository): None = "clusterctl repository update {}";
@@ -163,6 +164,7 @@ commands! {
         stack_ls(): None = "clusterctl stack ls";
         stack_output(stack, run: u64): None = "clusterctl stack source {} --output {}";
         stack_resume(stack): Pause = "clusterctl stack resume {}";
+        stack_rm(stack): Data = "clusterctl stack rm {}";
         stack_rollback(stack): Pause = "clusterctl stack rollback {}";
         stack_rollback_data(release: u64, stack): Changes = "clusterctl stack rollback --data --to {} {}";
         stack_rollback_to(release: u64, stack): Pause = "clusterctl stack rollback --to {} {}";

@@ -453,6 +453,8 @@ pub enum FindingKind {
     Restore,
     /// The archive of a database is late, broken or impossible. As a note, its window.
     Archive,
+    /// A backup has failed its rehearsal, or that could not run. As a note, its last success.
+    Rehearsal,
     /// The records of a name can't be changed, or don't lead to the nodes that work.
     Dns,
     /// A stack's repository can't be read, or its newest commit has failed.
@@ -522,6 +524,7 @@ impl FindingKind {
             Self::Failover => "failover",
             Self::Restore => "restore",
             Self::Archive => "archive",
+            Self::Rehearsal => "rehearsal",
             Self::Dns => "dns",
             Self::Source => "source",
             Self::WrongCodes => "wrong_codes",

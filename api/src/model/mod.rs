@@ -50,6 +50,7 @@ mod schedule;
 mod service;
 mod source;
 mod stack;
+mod stack_clone;
 mod standby;
 mod task;
 mod task_lease;
@@ -93,6 +94,7 @@ pub use node_work::*;
 pub use payload::*;
 pub use platform::*;
 pub use progress::*;
+pub use stack_clone::*;
 
 pub use record::*;
 pub use recovery::*;

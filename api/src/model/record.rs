@@ -2,7 +2,7 @@
 
 use super::{
     Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptCopy, KeptPolicy, Meta, Release,
-    RouteSettings, StackSource,
+    RouteSettings, StackClone, StackSource,
 };
 use crate::wire::Proto;
 
@@ -52,6 +52,7 @@ pub enum RecordKind {
     KeptPolicy,
     DataChange,
     KeptCopy,
+    StackClone,
 }
 
 impl RecordKind {
@@ -70,6 +71,7 @@ impl RecordKind {
             Self::KeptPolicy => "policy of volume",
             Self::DataChange => "change of data",
             Self::KeptCopy => "kept copy",
+            Self::StackClone => "copy",
         }
     }
 }
@@ -132,5 +134,6 @@ contents!(
     StackSource,
     KeptPolicy,
     DataChange,
-    KeptCopy
+    KeptCopy,
+    StackClone
 );

@@ -27,6 +27,9 @@ pub struct BackupRecord {
     /// Last base of the archive that a failover has ended, with the time of that failover.
     #[serde(skip)]
     pub before_failover: Option<VolumeBackup>,
+    /// Results of the rehearsals.
+    #[serde(skip)]
+    pub rehearsal: Option<super::Rehearsal>,
 }
 
 /// A complete backup.
@@ -75,7 +78,8 @@ pub struct VolumeRestore {
     pub copy: CopyId,
     /// Name of the repository.
     pub repository: String,
-    /// Id of the snapshot; empty, like `repository`, if `source` is a copy that the node has set aside.
+    /// Id of the snapshot; empty, like `repository`, if `source` is a copy that the node has set aside, or a present
+    /// volume for the copy of a stack.
     pub snapshot: String,
     /// Instant that the snapshot shows.
     pub taken_at: Timestamp,
@@ -100,6 +104,9 @@ pub struct VolumeRestore {
     /// The node replays the archived log on the snapshot, up to `taken_at`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replays: bool,
+    /// The snapshot is a dump, which the node loads into an empty database.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub loads: bool,
 }
 
 /// Step of a [`VolumeRestore`]. It only moves forward.

@@ -29,6 +29,19 @@ impl VolumePolicy {
             .is_some_and(|backup| backup.point_in_time_ms.is_some())
     }
 
+    /// Returns the first key that needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[must_use]
+    pub fn key_of_0_5(&self) -> Option<&'static str> {
+        let backup = self.backup.as_ref()?;
+        let keys = [
+            (self.is_archived(), "point_in_time"),
+            (backup.rehearse.is_some(), "rehearse"),
+            (!backup.options.load.is_empty(), "load"),
+        ];
+        keys.into_iter()
+            .find_map(|(is_set, key)| is_set.then_some(key))
+    }
+
     /// Returns true if the policy has no setting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -64,6 +77,9 @@ pub struct BackupPolicy {
     /// Milliseconds for which the database in the volume can return to any second. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point_in_time_ms: Option<u64>,
+    /// Times at which a copy of the stack proves the backup. Needs [`LEVEL_0_5`](super::LEVEL_0_5), like `load` and `check`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearse: Option<Schedule>,
 }
 
 /// Retention, as in `restic forget`: the newest snapshots, and the newest one in each of the last periods that have one.
@@ -104,6 +120,20 @@ pub struct BackupOptions {
     /// [`LEVEL_0_3`](super::LEVEL_0_3).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dump: Vec<String>,
+    /// Command that reads a dump into an empty database; empty for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub load: Vec<String>,
+    /// Command that judges the restored data in a rehearsal; empty for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub check: Vec<String>,
+}
+
+impl BackupOptions {
+    /// Returns the time limit of each command.
+    #[must_use]
+    pub fn command_time(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.timeout_ms.unwrap_or(3_600_000))
+    }
 }
 
 /// Default limit of a freeze in milliseconds.

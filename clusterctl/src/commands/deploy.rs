@@ -346,8 +346,12 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
         super::level::require(client, api::model::LEVEL_0_5, "health_path").await?;
     }
     let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
-    if stack.policies.values().any(|policy| policy.is_archived()) {
-        super::level::require(client, api::model::LEVEL_0_5, "point_in_time").await?;
+    if let Some(key) = stack
+        .policies
+        .values()
+        .find_map(|policy| policy.key_of_0_5())
+    {
+        super::level::require(client, api::model::LEVEL_0_5, key).await?;
     }
     if backups.clone().any(|backup| backup.before_release) {
         super::level::require(client, api::model::LEVEL_0_4, "before_release").await?;

@@ -76,6 +76,8 @@ pub struct StackRow {
     pub stack: Stack,
     pub services: u32,
     pub networks: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<api::model::StackClone>,
 }
 
 impl TryFrom<proto::StackRow> for StackRow {
@@ -89,6 +91,7 @@ impl TryFrom<proto::StackRow> for StackRow {
             stack,
             services: row.services,
             networks: row.networks,
+            copy: None,
         })
     }
 }

@@ -1,5 +1,6 @@
 //! `clusterctl stack`
 
+pub mod clone;
 pub mod history;
 mod labelled;
 mod link;
@@ -57,6 +58,7 @@ Examples:
     History(history::Args),
     Diff(history::DiffArgs),
     Rollback(rollback::Args),
+    Clone(clone::Args),
     Link(link::Args),
     #[command(flatten)]
     Source(source::Command),
@@ -70,7 +72,7 @@ Examples:
         #[command(flatten)]
         stack: StackArg,
     },
-    /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, and those without a name deleted
+    /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, except those of a copy
     #[command(
         visible_aliases = ["remove", "down"],
         after_help = "\
@@ -115,16 +117,30 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     .iter()
                     .try_for_each(|row| output::line(&row.stack.name));
             }
+            let columns = if rows.iter().any(|row| row.copy.is_some()) {
+                5
+            } else {
+                3
+            };
             output::list(
                 format.format,
                 &rows,
-                &["NAME", "SERVICES", "NETWORKS"],
+                &["NAME", "SERVICES", "NETWORKS", "COPY OF", "EXPIRES"][..columns],
                 |row| {
-                    vec![
+                    let of_copy = row
+                        .copy
+                        .as_ref()
+                        .map(|copy| copy.describe(rpc::now()))
+                        .unwrap_or_default();
+                    [
                         row.stack.name.clone(),
                         row.services.to_string(),
                         row.networks.to_string(),
                     ]
+                    .into_iter()
+                    .chain(of_copy)
+                    .take(columns)
+                    .collect()
                 },
             )
         }
@@ -141,6 +157,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::History(args) => history::run(client, args).await,
         Command::Diff(args) => history::diff(client, args).await,
         Command::Rollback(args) => rollback::run(client, args).await,
+        Command::Clone(args) => clone::run(client, args).await,
         Command::Link(args) => link::run(client, args).await,
         Command::Source(command) => source::run(client, command).await,
         Command::Services { format, stack } => {
@@ -159,6 +176,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             for stack in stacks {
                 let request = RemoveStackRequest {
                     stack: stack.clone(),
+                    is_unused_copy: false,
                 };
                 match client.control().remove_stack(request).await {
                     Ok(reply) => {
@@ -181,6 +199,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             };
             if !detach && waited.is_ok() {
                 errors.add(labelled::remove(client, &removed).await);
+                for stack in &removed {
+                    errors.add(clone::until_removed(client, stack).await);
+                }
             }
             errors.add(waited.and_then(|()| output::lines(&removed)));
             errors.into_result()
@@ -190,8 +211,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 /// Fetches all stacks.
 pub(super) async fn fetch(client: &Client) -> Result<Vec<StackRow>> {
-    let reply = client.control().list_stacks(ListStacksRequest {}).await?;
-    convert_rows(reply.into_inner().stacks)
+    let reply = client
+        .control()
+        .list_stacks(ListStacksRequest {})
+        .await?
+        .into_inner();
+    let mut rows: Vec<StackRow> = convert_rows(reply.stacks)?;
+    for clone in reply.clones {
+        if let Some(row) = rows.iter_mut().find(|row| row.stack.name == clone.name) {
+            row.copy = clone.content.map(TryInto::try_into).transpose()?;
+        }
+    }
+    Ok(rows)
 }
 
 /// Checks that a stack exists: otherwise its lists would be empty without an explanation.

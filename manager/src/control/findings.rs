@@ -58,6 +58,7 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
         found.extend(losses::of_crowded(state));
         found.extend(backups::unprotected_state(state));
         found.extend(crate::findings::archives::windows(state, now));
+        found.extend(crate::findings::rehearsals::proofs(state, now));
         visible(control, state, found)
     })
 }

@@ -341,7 +341,8 @@ fn make_exclusive(
 /// Returns the changes that keep the policies of the volumes that leave a stack's file, and that drop those which the file
 /// now decides on. `file` is absent for the removal of the stack.
 pub(super) fn keep_policies(state: &State, stack: &str, file: Option<&StackSpec>) -> Vec<Op> {
-    if state.level() < LEVEL_0_4 || api::is_sabotaged!(PolicyLeavesWithFile) {
+    let ends_copy = file.is_none() && state.record::<api::model::StackClone>(stack).is_some();
+    if ends_copy || state.level() < LEVEL_0_4 || api::is_sabotaged!(PolicyLeavesWithFile) {
         return Vec::new();
     }
     let declares = |name: &str| {

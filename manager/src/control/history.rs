@@ -2,10 +2,10 @@
 
 use super::permission::denied;
 use super::{Control, lookup};
-use crate::leader::address;
+use crate::leader::{Leader, address};
 use crate::refusal::{Refusal, reason};
 use api::convert::id_bytes;
-use api::model::{Node, NodeState, Timestamp};
+use api::model::{Node, NodeState, Service, Timestamp};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentHistory, AgentHistoryRequest, History, HistoryPoint, HistoryRequest, HistorySeries,
@@ -88,6 +88,31 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
         }];
     }
     Ok(history)
+}
+
+/// Returns the most memory that a running task of a service has used within the last hour; 0 if that is unknown.
+pub async fn task_memory(leader: &Leader, state: &State, service: &Service) -> u64 {
+    let nodes = Vec::from_iter(
+        state
+            .tasks_of_service(service.id)
+            .filter(|task| task.is_running())
+            .filter_map(|task| task.node),
+    );
+    let Some(node) = nodes.first().and_then(|id| state.nodes().get(id)) else {
+        return 0;
+    };
+    let asked = AgentHistoryRequest {
+        service: id_bytes(service.id.0),
+        ..times(&HistoryRequest::default(), rpc::now()).unwrap_or_default()
+    };
+    let points = ask(leader, node, &asked).await.unwrap_or_default().points;
+    let most = points
+        .iter()
+        .map(|point| point.memory_bytes)
+        .max()
+        .unwrap_or(0)
+        .min(node.description.memory_bytes);
+    most / nodes.iter().filter(|id| **id == node.id).count() as u64
 }
 
 pub async fn route_stats(
@@ -224,7 +249,7 @@ fn times(request: &HistoryRequest, now: Timestamp) -> Result<AgentHistoryRequest
 }
 
 /// Returns a node's points, or `None` if it is down, doesn't answer or keeps no history.
-async fn ask(control: &Control, node: &Node, asked: &AgentHistoryRequest) -> Option<AgentHistory> {
+async fn ask(control: &Leader, node: &Node, asked: &AgentHistoryRequest) -> Option<AgentHistory> {
     if node.status.state == NodeState::Down {
         return None;
     }

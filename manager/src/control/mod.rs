@@ -11,6 +11,7 @@ mod backups;
 mod ca;
 mod caller;
 mod certificates;
+pub(crate) mod clones;
 mod cluster;
 mod container_addresses;
 mod deploy;
@@ -182,6 +183,7 @@ impl Control {
             self.judge(&prepared, &mut switch, at)?;
             one_off::check_exclusive(&prepared, &switch)?;
         }
+        clones::judge(state, ops, at)?;
         // These texts name the services of other stacks.
         match crate::shared_names::judge(state, ops, at) {
             judged if !self.is_limited() => self.remarks().extend(judged?),

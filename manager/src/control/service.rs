@@ -1,11 +1,11 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, cluster,
-    container_addresses, disks, dns, doctor, events, exec, findings, history, images, logins, logs,
-    networks, node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories,
-    restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks, status, tasks,
-    texts, tunnel, users, volumes, worker_view,
+    Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, clones,
+    cluster, container_addresses, disks, dns, doctor, events, exec, findings, history, images,
+    logins, logs, networks, node_work, nodes, one_off, payloads, rebalance, redact, releases,
+    repositories, restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks,
+    status, tasks, texts, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -108,7 +108,8 @@ delegate! {
     list_networks(ListNetworksRequest) -> ListNetworksReply = worker_view::list_networks,
     create_network(CreateNetworkRequest) -> Network = networks::create,
     remove_network(RemoveNetworkRequest) -> RemoveNetworkReply = networks::remove,
-    list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list => stack_view::stacks,
+    list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list => stack_view::stacks => texts::hidden,
+    clone_stack(CloneStackRequest) -> DeployStackReply = clones::create,
     deploy_stack(DeployStackRequest) -> DeployStackReply = images::review::deploy_stack,
     list_releases(ListReleasesRequest) -> ListReleasesReply = releases::list => texts::hidden,
     compare_releases(CompareReleasesRequest) -> CompareReleasesReply = releases::compare,

@@ -2,10 +2,13 @@
 
 use super::deploy_images::Resolved;
 use super::services::task_ids;
-use super::{Change, Control, actor, deploy, lookup, releases, sources};
+use super::{Change, Control, actor, clones, deploy, lookup, releases, sources};
 use crate::refusal::Refusal;
 use crate::sources::handover;
-use api::model::{LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, ServiceMode, StackSource, StackSpec};
+use api::model::{
+    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, RecordBody, ServiceMode, StackClone, StackSource,
+    StackSpec,
+};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -21,17 +24,27 @@ const SMALL: usize = 50;
 
 pub async fn list(control: &Control, _: ListStacksRequest) -> Result<ListStacksReply, Status> {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let stacks = control
+    control
         .read(|state| {
             let rows = state.stacks().values().map(|stack| StackRow {
                 stack: Some((&**stack).into()),
                 services: count(state.services_of_stack(&stack.name).count()),
                 networks: count(deploy::networks_of_stack(state, &stack.name).count()),
             });
-            rows.collect()
+            ListStacksReply {
+                stacks: rows.collect(),
+                clones: clones::rows(control, state),
+            }
         })
-        .await?;
-    Ok(ListStacksReply { stacks })
+        .await
+}
+
+/// Reads the stack of a deploy, and closes it if it is a copy.
+fn admit(control: &Control, spec: api::proto::StackSpec) -> Result<StackSpec, Refusal> {
+    let spec = StackSpec::try_from(spec)?;
+    let (spec, remark) = control.read_own(|state| clones::admit(state, spec))?;
+    control.remarks().extend(remark);
+    Ok(spec)
 }
 
 pub async fn deploy(
@@ -39,7 +52,7 @@ pub async fn deploy(
     mut request: DeployStackRequest,
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run.take() {
-        let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+        let spec = admit(control, spec)?;
         check_ports(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull, &request.built).await;
         let plan = |state: &State| {
@@ -47,6 +60,7 @@ pub async fn deploy(
             let pinned = images.pinned(state);
             let (mut ops, mut reply) =
                 deploy::dry_run(state, &pinned, request.show_values, now(), rand::random)?;
+            ops.extend(clones::adopt(state, &pinned)?);
             control.judge(state, &mut ops, now())?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
@@ -65,7 +79,7 @@ pub async fn deploy(
         .spec
         .take()
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
-    let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+    let spec = admit(control, spec)?;
     if request.source_run == 0 {
         return apply(control, &request, &spec, &BTreeSet::new()).await;
     }
@@ -143,6 +157,7 @@ async fn apply(
             ..=SMALL => plan(),
             _ => blocking(plan),
         }?;
+        ops.extend(clones::adopt(state, &pinned)?);
         images.annotate(state, &pinned, &mut answer);
         // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
         if let Some((number, digest)) = answer.release.zip(digest.clone()) {
@@ -206,7 +221,12 @@ pub async fn remove(
 ) -> Result<RemoveStackReply, Status> {
     control
         .change_stack(&request.stack, |state, _| {
-            let (ops, answer) = removal(state, &request.stack)?;
+let (mut ops, answer) = removal(state, &request.stack)?;
+if let Some(Op::PutRecord(record)) = ops.last_mut() && let RecordBody::StackClone(clone) = &mut record.body {
+clone.is_used &= !request.is_unused_copy;
+let remark = api::message!("The volumes of the copy {} go to the bin", request.stack; "see {command}" => volume_ls_bin());
+control.remarks().extend((clone.is_used && !clone.volumes.is_empty()).then_some(remark));
+}
             Ok(Change { ops, answer })
         })
         .await
@@ -266,5 +286,14 @@ pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply),
     answer.removed.extend(keys.iter().map(ToString::to_string));
     ops.extend(super::guard::keep_policies(state, &stack.name, None));
     ops.push(Op::RemoveStack(stack.name.clone()));
+    if let Some(clone) = state.record::<StackClone>(name) {
+        ops.push(state.put_record(
+            name,
+            StackClone {
+                step: CloneStep::Removing,
+                ..clone.content.clone()
+            },
+        ));
+    }
     Ok((ops, answer))
 }

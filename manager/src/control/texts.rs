@@ -164,7 +164,11 @@ texts! {
     TaskStatus: it => [it.message] + [it.message_marks];
     ListVolumesReply: it => [it.volumes];
     VolumeRow: it => [it.backup];
-    BackupState: it => [it.last, it.failure, it.archive];
+    BackupState: it => [it.last, it.failure, it.archive, it.rehearsal];
+    Rehearsal: it => [it.failure] + [it.failure_marks];
+    ListStacksReply: it => [it.clones];
+    CloneRow: it => [it.content, it.trouble];
+    StackClone: it => [it.failure] + [it.failure_marks];
     LogArchive: it => [it.trouble] + [it.trouble_marks];
     VolumeBackup: it => [it.warning];
     FailedBackup: it => [it.message] + [it.message_marks];

@@ -3,8 +3,8 @@
 use super::describe::existence;
 use super::settings;
 use api::model::{
-    Account, AccountRole, Alert, Certificate, DnsZone, Record, RecordContent, RecordKey,
-    RecordKind, Release, RouteSettings, StackSource, Timestamp,
+    Account, AccountRole, Alert, Certificate, CloneStep, DnsZone, Record, RecordContent, RecordKey,
+    RecordKind, Release, RouteSettings, StackClone, StackSource, Timestamp,
 };
 use api::proto::ClusterEvent;
 
@@ -30,6 +30,7 @@ pub(super) fn describe(
         }),
         RecordKind::DnsZone => zone(content(old), content(new)),
         RecordKind::StackSource => source(content(old), content(new)),
+        RecordKind::StackClone => clone(content(old), content(new)?),
         RecordKind::Issuer
         | RecordKind::KeptPolicy
         | RecordKind::DataChange
@@ -64,6 +65,19 @@ fn release(old: Option<&Release>, new: &Release) -> Option<ClusterEvent> {
 
 /// Action and message.
 type Change = (&'static str, String);
+
+fn clone(old: Option<&StackClone>, new: &StackClone) -> Option<Change> {
+    let kind = if new.is_rehearsal() {
+        "rehearsal"
+    } else {
+        "copy"
+    };
+    match old {
+        None => Some(("created", format!("{kind} of stack {}", new.source))),
+        Some(old) => (old.step != new.step && new.step == CloneStep::Removing)
+            .then(|| ("removed", new.failure.to_string())),
+    }
+}
 
 fn zone(old: Option<&DnsZone>, new: Option<&DnsZone>) -> Option<Change> {
     match old.zip(new) {

@@ -53,6 +53,7 @@ pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow])
             is_overdue: schedule.is_some_and(|it| it.is_overdue(now)),
             archive: archive.map(Into::into),
             is_archive_starting,
+            rehearsal: schedule.and_then(Scheduled::rehearsal).map(Into::into),
         });
     }
 }
@@ -177,6 +178,11 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         .values()
         .filter_map(|volume| archives::left_slot(volumes, volume));
     all.chain(archives)
+        .chain(
+            scheduled
+                .iter()
+                .filter_map(|copy| super::rehearsals::problem(volumes, copy)),
+        )
         .chain(slots)
         .chain(repositories)
         .collect()
@@ -397,5 +403,9 @@ fn check(policy: &BackupPolicy) -> Result<(), String> {
     if [options.timeout_ms, options.max_pause_ms].contains(&Some(0)) {
         return Err("a time limit of x-backup is 0; give a duration such as 30s".into());
     }
-    policy.schedule.check().map_err(|error| error.to_string())
+    [&policy.schedule]
+        .into_iter()
+        .chain(&policy.rehearse)
+        .try_for_each(api::model::Schedule::check)
+        .map_err(|error| error.to_string())
 }

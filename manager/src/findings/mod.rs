@@ -28,6 +28,7 @@ pub(crate) mod nodes;
 mod paths;
 pub(crate) mod proxies;
 pub(crate) mod recovery;
+pub(crate) mod rehearsals;
 pub(crate) mod releases;
 mod routes;
 pub(crate) mod services;

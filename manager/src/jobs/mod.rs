@@ -8,6 +8,7 @@ pub(crate) mod archives;
 pub mod backups;
 pub(crate) mod checks;
 mod dns;
+mod dump_loader;
 mod early_images;
 mod failure;
 pub mod moves;
@@ -127,6 +128,6 @@ pub(crate) trait Work: Rules + Send + Sync {
 
 /// Returns true if an event leaves a stack with `x-backup` or `x-standby`. While none has them, jobs wait for that: a search
 /// of all stacks after each deploy would slow down writes.
-fn brings_policies(event: &Event) -> bool {
+pub(crate) fn brings_policies(event: &Event) -> bool {
     matches!(event, Event::Stack(_, _, Some(stack)) if !stack.policies.is_empty())
 }

@@ -8,13 +8,13 @@ use crate::leader::{Leader, failed_on};
 use crate::lookup;
 use api::convert::id_bytes;
 use api::model::{
-    ClusterVolume, Command, CopyId, Node, RestoreStep, Timestamp, VolumeRestore, data_title,
-    is_folder, unnamed_slot,
+    ClusterVolume, Command, CopyId, LEVEL_0_5, Node, RestoreStep, StackClone, Timestamp,
+    VolumeRestore, data_title, is_folder, unnamed_slot,
 };
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
-use api::state::{Event, Op, State};
+use api::state::{Event, Op, State, Stored};
 use api::text::printable;
-use scheduler::volumes::{archives, observe, put, restores};
+use scheduler::volumes::{archives, observe, policies, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
@@ -75,7 +75,10 @@ impl Rules for Job {
         }
         // A switch may have replaced files, so only its node can say that it is hopeless.
         let is_late = history.fail(now_ms) > PATIENCE_MS && self.1 == RestoreStep::Filling;
-        match is_late || failure.cause == Cause::Refused {
+        match is_late
+            || failure.cause == Cause::Refused
+            || (failure.cause, self.1) == (Cause::NoRoom, RestoreStep::Filling)
+        {
             true => Next::Undo,
             false => Next::Repeat(RETRY_MS),
         }
@@ -199,6 +202,17 @@ fn read(state: &State, id: CopyId, step: RestoreStep) -> Option<Restore> {
     Some((first.clone(), copies.collect()))
 }
 
+/// Returns the stack's copy that a restore fills.
+fn clone_of<'a>(state: &'a State, restore: &VolumeRestore) -> Option<Stored<'a, StackClone>> {
+    state.records::<StackClone>().find(|stored| {
+        stored
+            .content
+            .volumes
+            .iter()
+            .any(|volume| volume.copy == Some(restore.copy))
+    })
+}
+
 async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
     let (id, replays) = (restore.id, copies.iter().any(|copy| copy.until.is_some()));
     let mut session = match restore.snapshot.is_empty() {
@@ -208,10 +222,52 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
             Session::on(leader, &*repository?, restore.to).await?
         }
     };
+    let state = leader.read_own(State::clone);
+    let clone = clone_of(&state, &restore);
+    let pauses = copies.iter().filter_map(|copy| {
+        Some(
+            &policies(&state)
+                .remove(&copy.source)?
+                .backup
+                .as_ref()?
+                .options,
+        )
+    });
+    let max_pause_ms = pauses
+        .filter(|options| !options.stop)
+        .filter_map(|options| options.max_pause_ms)
+        .max();
+    let mut loader = None;
+    if let Some(only) = copies.first().filter(|_| restore.loads) {
+        if session.node.description.level < LEVEL_0_5 {
+            return Err(Failure::new(
+                Cause::Refused,
+                api::message!("node {} runs a version that can't load a dump", lookup::name(&session.node); "upgrade clusterd there"),
+            ));
+        }
+        let (described, spec) =
+            super::dump_loader::describe(&state, &only.name, &restore, clone.as_ref())?;
+        let container = &spec.template.container;
+        // The node reports an image that it lacks.
+        let _ = super::spares::pull_image(
+            leader,
+            &session.node,
+            container,
+            (container.pull_policy, spec.registry_auth.as_ref()),
+        )
+        .await;
+        loader = Some(described);
+    }
     let request = FillRequest {
+        loader,
+        max_pause_ms,
+        clone_id: clone
+            .as_ref()
+            .map(|clone| clone.content.id.to_string())
+            .unwrap_or_default(),
         images: replay_images(leader, &session.node, &copies).await?,
         access: session.access.take(),
-        snapshot: restore.snapshot,
+        snapshot: restore.snapshot.clone(),
         copies,
     };
     let call = session.client.fill(request).await;
@@ -227,6 +283,34 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
     // The restore may have found a gap in an archive that still grows.
     if filled.is_err() && replays {
         super::archives::refresh(leader, "").await;
+    }
+    let filled = filled.map_err(Failure::from);
+    // Only this failure is a fault of the backup. The stored restore doesn't keep the cause.
+    if let Some((clone, failure)) = clone.zip(
+        filled
+            .as_ref()
+            .err()
+            .filter(|failure| failure.cause == Cause::Refused),
+    ) {
+        let verb = if restore.snapshot.is_empty() {
+            "copied"
+        } else {
+            "restored"
+        };
+        let text = failure
+            .text
+            .clone()
+            .after(format_args!(
+                "{} can't be {verb}: ",
+                data_title(&restore.source)
+            ))
+            .printable(1_000);
+        leader
+            .update_record(clone.name, |_, own: &mut StackClone, _| {
+                own.failure.clone_from(&text)
+            })
+            .await
+            .map_err(Failure::passing)?;
     }
     filled?;
     (leader.restores).update(id, |progress| *progress = RestoreProgress::default());

@@ -122,7 +122,8 @@ pub(crate) fn of_workloads(
     found
 }
 
-pub fn linked(state: &State, found: Vec<Finding>) -> Vec<Finding> {
+pub fn linked(state: &State, mut found: Vec<Finding>) -> Vec<Finding> {
+    found.retain(|found| !crate::findings::rehearsals::is_of_copy(state, found));
     let mut found = settle(found);
     causes::link(state, &mut found);
     crate::findings::recovery::advise(state, &mut found, now());

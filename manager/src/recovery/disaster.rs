@@ -4,8 +4,8 @@
 use super::{RecoverError, Restored, alone, is_there};
 use crate::leader::repositories::generation;
 use api::model::{
-    AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, Timestamp,
-    is_folder,
+    AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, StackClone,
+    Timestamp, is_folder,
 };
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
@@ -66,6 +66,16 @@ impl Restored {
         let name = repository.name.clone();
         let mut left = alone(&state, &[], own, silent, at, false)?;
         left.ops.push(Op::PutRepository(Box::new(repository)));
+        // Copies of stacks have no backup.
+        left.ops.extend(state.records::<StackClone>().map(|stored| {
+            state.put_record(
+                stored.name,
+                StackClone {
+                    expires_at: at,
+                    ..stored.content.clone()
+                },
+            )
+        }));
         self.apply(left.ops, at)?;
         self.kept = left.kept;
         self.dropped.extend(left.dropped);

@@ -357,9 +357,9 @@ impl Check<'_> {
 
     fn backup(&mut self, volume: &str, backup: &BackupPolicy) {
         #[rustfmt::skip]
-        let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _, point_in_time_ms } = backup;
+        let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _, point_in_time_ms, rehearse: _ } = backup;
         #[rustfmt::skip]
-        let BackupOptions { service, before, after, dump, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
+        let BackupOptions { service, before, after, dump, load, check: _, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
         let state = self.state;
         let stored = state
             .stacks()
@@ -383,6 +383,7 @@ impl Check<'_> {
         }
         // Without a service, the commands run in the one that writes the volume.
         if *stop
+            || !load.is_empty()
             || point_in_time_ms.is_some()
             || (service.is_empty() && [before, after, dump].iter().any(|it| !it.is_empty()))
         {

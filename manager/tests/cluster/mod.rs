@@ -190,7 +190,10 @@ async fn users_on_a_worker_can_only_read() {
     assert_eq!(
         refused(
             control
-                .remove_stack(RemoveStackRequest { stack: "s".into() })
+                .remove_stack(RemoveStackRequest {
+                    is_unused_copy: false,
+                    stack: "s".into()
+                })
                 .await
         ),
         told

@@ -183,6 +183,7 @@ async fn a_stack_is_deployed_and_removed() {
 
     let removed = control
         .remove_stack(RemoveStackRequest {
+            is_unused_copy: false,
             stack: "shop".into(),
         })
         .await

@@ -101,7 +101,10 @@ async fn a_node_has_a_secret_only_while_it_has_a_task_that_uses_it() {
 
     let stack = "with".to_owned();
     control
-        .remove_stack(RemoveStackRequest { stack })
+        .remove_stack(RemoveStackRequest {
+            is_unused_copy: false,
+            stack,
+        })
         .await
         .unwrap();
     let tasks: Vec<Bytes> = user.tasks.keys().cloned().collect();

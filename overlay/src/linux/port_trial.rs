@@ -34,7 +34,9 @@ pub(crate) fn try_port(netns: &Path, addr: SocketAddr, lists: bool) -> Result<Po
     })
 }
 
-fn listeners() -> BTreeSet<SocketAddr> {
+/// Returns the addresses at which programs in this thread's network namespace accept TCP connections.
+#[must_use]
+pub fn listeners() -> BTreeSet<SocketAddr> {
     // A kernel without IPv6 lacks the second table.
     let tables =
         ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/thread-self/net/{table}")));

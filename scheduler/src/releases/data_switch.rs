@@ -5,8 +5,8 @@ use crate::orchestrate::shut_down;
 use crate::view::is_live;
 use crate::volumes::{observe, put, restores};
 use api::model::{
-    FailureCause, Message, NetworkMode, NodeState, Reason, Release, ReleaseData, ReleasePhase,
-    ReleaseResult, RestoreStep, Service, Task, VolumeRestore,
+    CloneStep, FailureCause, Message, NetworkMode, NodeState, Reason, Release, ReleaseData,
+    ReleasePhase, ReleaseResult, RestoreStep, Service, StackClone, Task, VolumeRestore,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -83,7 +83,14 @@ pub(crate) fn is_abandoned(state: &State, restore: &VolumeRestore) -> bool {
 
 /// Returns the reason why a service may have no task now. After a failure, that holds only if some data has been replaced.
 pub(crate) fn wait_message(state: &State, service: &Service) -> Option<Message> {
-    let release = newest(state, service.spec.stack.as_deref()?)?;
+    let stack = service.spec.stack.as_deref()?;
+    if state
+        .record::<StackClone>(stack)
+        .is_some_and(|stored| stored.content.step == CloneStep::Filling)
+    {
+        return Some(Reason::AwaitsData.with(" data of the copy"));
+    }
+    let release = newest(state, stack)?;
     let is_held = release.phase == ReleasePhase::Restoring
         && (release.result == ReleaseResult::Deploying
             || release.data.iter().any(|it| it.restored.is_some()))

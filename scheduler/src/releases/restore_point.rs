@@ -168,7 +168,9 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
                 "roll back without --data, and choose a snapshot: {command}" => volume_snapshots(Some(&name))
             ));
         }
-        if backup.is_dump {
+        if backup.is_dump
+            && crate::volumes::rehearsals::load_options(state, &backup.volume).is_none()
+        {
             return Err(dump_cure(state, target, backup));
         }
         if !backup.copy.is_empty() {
@@ -214,7 +216,7 @@ fn dump_cure(state: &State, target: &Release, backup: &ReleaseData) -> Message {
         load = load.then(Command::service_scale_all(start));
     }
     message!(
-        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. The following steps \
+        "the backup of {name} is a dump, and its x-backup has no load command, so nothing was changed. The following steps \
          take the site down, and go back to the time of the dump.";
         "Get the dump, back up the present files, and go back with an empty volume: {command}." => go_back;
         "Then load the dump, with the database's client in place of CLIENT: {command}" => load

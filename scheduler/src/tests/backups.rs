@@ -70,7 +70,7 @@ fn run_at(cluster: &mut TestCluster, ms: u64, succeeds: bool) -> u64 {
         node,
     );
     let noted = match succeeds {
-        true => backups::note_success(&observe(&state), saved, Some(&run)),
+        true => backups::note_success(&observe(&state), saved, Some(&run), false),
         false => backups::note_failure(&state, &observe(&state), (&run, node), &"full".into(), now),
     };
     cluster.apply(noted.into_iter().map(put).collect());

@@ -14,6 +14,7 @@ pub fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
         .unwrap_or_default();
     volume.name = "data".into();
     volume.last_restore = Some(VolumeRestore {
+        loads: false,
         id: ID,
         copy: CopyId(101),
         repository: "offsite".into(),

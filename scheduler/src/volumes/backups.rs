@@ -78,7 +78,11 @@ fn runner<'a>(
     (name, options): (&str, &BackupOptions),
     is_now: bool,
 ) -> Result<Option<&'a Service>, String> {
-    if options.before.is_empty() && options.after.is_empty() && options.dump.is_empty() {
+    if options.before.is_empty()
+        && options.after.is_empty()
+        && options.dump.is_empty()
+        && (is_now || options.check.is_empty())
+    {
         return Ok(None);
     }
     if !options.service.is_empty() {
@@ -590,10 +594,23 @@ pub fn note_success<'n>(
     observed: &Observed<'_>,
     (results, on): (impl Iterator<Item = (&'n str, VolumeBackup)>, NodeId),
     run: Option<&Run>,
+    is_manual: bool,
 ) -> Vec<ClusterVolume> {
     let note = |(name, backup)| {
         with_record(observed, name, on, |record| {
             record.last = Some(backup);
+            // A new policy has to prove itself, and a user's backup or a repaired schedule may have ended a failure.
+            let is_new = run.is_some_and(|run| {
+                run.serves.contains(name) && record.tried.as_ref() != Some(&run.policy)
+            });
+            let may_cure = is_manual || record.failure.is_some();
+            if let Some(last) = record
+                .rehearsal
+                .as_mut()
+                .filter(|last| is_new || may_cure && !last.failure.is_empty())
+            {
+                last.tried_at = None;
+            }
             if let Some(run) = run.filter(|run| run.serves.contains(name)) {
                 (record.due, record.failure) = (Some(run.due), None);
                 record.tried = observed.place.map(|_| run.policy.clone());

@@ -122,7 +122,8 @@ pub fn backups(state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Vec<Da
         descent: backup.descent,
         ..of_cluster(
             state,
-            if backup.is_dump {
+            // With `load`, a dump is restored like files.
+            if backup.is_dump && super::rehearsals::load_options(state, &volume.name).is_none() {
                 CopyKind::Dump
             } else {
                 CopyKind::Snapshot

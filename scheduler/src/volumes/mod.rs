@@ -22,6 +22,7 @@ mod observe;
 mod plugins;
 mod policies;
 pub mod protection;
+pub mod rehearsals;
 pub mod restores;
 mod retained;
 mod scope;

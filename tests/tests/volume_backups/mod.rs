@@ -1,6 +1,7 @@
 //! Backups of volumes, and their restores.
 
 mod choice;
+mod copies;
 mod disaster;
 mod dumps;
 mod folders;

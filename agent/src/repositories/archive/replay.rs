@@ -5,31 +5,25 @@
 
 use super::server::FIND_PROGRAMS;
 use crate::container::BindMount;
-use crate::container::etc_files::EtcBase;
-use crate::launch::{ContainerNetwork, Launch};
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
+use crate::repositories::isolated::{Isolated, refused};
 use crate::repositories::link::{Link, Reporter};
 use crate::repositories::snapshots::describe;
-use crate::task_dir::TaskDir;
 use crate::volumes::instant::shown;
 use api::message;
-use api::model::{ContainerSpec, CopyId, data_title, nearest_times};
+use api::model::{ContainerSpec, Resources, data_title, nearest_times};
 use api::text::format_timestamp;
 use images::Image;
 use repository::postgres::{DataFolder, leave_archives};
 use repository::{FetchLog, FetchedLog, List, Restore, Snapshot};
 use rpc::messages::refusal;
-use runtime::oci::{LinuxNamespace, LinuxNamespaceType};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-/// Beginning of the ids of these containers.
-const PREFIX: &str = "replay-";
 /// The service's own settings may need its files, its libraries and all of the node's memory. The node syncs the files.
 const REPLAY: &str = r#"
 echo "select 'replayed=' || (pg_last_wal_replay_lsn() - '0/0')" | postgres --single -D /replay -c config_file=/dev/null \
@@ -48,10 +42,8 @@ pub(in crate::repositories) struct Replay<'a> {
     pub restored: Restore,
     /// Images to try after those of the snapshot.
     pub images: &'a [String],
-}
-
-fn refused(error: impl ToString) -> Status {
-    Status::failed_precondition(error.to_string())
+    /// CPU weight of the replay; absent for the default.
+    pub cpu_shares: Option<u64>,
 }
 
 impl Replay<'_> {
@@ -153,7 +145,7 @@ impl Replay<'_> {
             match found {
                 Ok(Some(image)) if !tried.contains(&image.id) => {
                     tried.push(image.id);
-                    match in_container(self.node.clone(), image, folder.into()).await {
+                    match in_container(self.node, &image, folder, self.cpu_shares).await {
                         Ok(position) => return Ok(position),
                         Err(status) => failure = failure.or(Some(status)),
                     }
@@ -166,153 +158,60 @@ impl Replay<'_> {
     }
 }
 
-/// Runs the replay in a task of its own, which removes the container also after a cancellation.
+/// Runs the replay, and returns the position that it has reached.
 async fn in_container(
-    node: Arc<NodeContext>,
-    image: Image,
-    folder: PathBuf,
-) -> Result<u64, Status> {
-    let cancel = CancellationToken::new();
-    let _cancels_the_task = cancel.clone().drop_guard();
-    let task = tokio::spawn(async move {
-        let dir = TaskDir::new(
-            &node.containers_dir,
-            format_args!("{PREFIX}{}", CopyId::random()),
-        );
-        let run = async {
-            let (spec, config) =
-                rpc::blocking(|| configure(&node, &dir, &image, folder)).map_err(refused)?;
-            node.runtime
-                .run(spec, config, Vec::new())
-                .await
-                .map_err(refused)?;
-            let ended = cancel
-                .run_until_cancelled(node.runtime.wait(dir.name()))
-                .await;
-            let code = ended
-                .ok_or_else(|| Status::cancelled(""))?
-                .map_err(refused)?
-                .code;
-            let mut output = Vec::new();
-            let read = runtime::logs::read_after(&dir.log(), None, |line| {
-                output.extend(line.bytes.into_iter().chain(*b"\n"));
-                true
-            });
-            let text = read
-                .map(|()| String::from_utf8_lossy(&output))
-                .map_err(refused)?;
-            let position = text
-                .split('"')
-                .find_map(|word| word.strip_prefix("replayed=")?.parse().ok());
-            position.ok_or_else(|| {
-                refused(format!(
-                    "PostgreSQL can't replay the log (exit code {code}){}",
-                    shown(&output)
-                ))
-            })
-        };
-        let result = run.await;
-        remove(&node, &dir).await;
-        result
-    });
-    task.await.map_err(refused)?
-}
-
-fn configure(
-    node: &NodeContext,
-    dir: &TaskDir,
+    node: &Arc<NodeContext>,
     image: &Image,
-    folder: PathBuf,
-) -> Result<(runtime::ContainerSpec, runtime::oci::Spec), Box<dyn std::error::Error + Send + Sync>>
-{
-    let (owner, passwd) = (fs::metadata(&folder)?, dir.path().join("passwd"));
+    folder: &Path,
+    cpu_shares: Option<u64>,
+) -> Result<u64, Status> {
+    let owner = fs::metadata(folder).map_err(refused)?;
     let user = format!("{}:{}", owner.uid(), owner.gid());
-    fs::create_dir_all(dir.log_dir())?;
-    fs::write(dir.image_id(), image.id.to_string())?;
-    // The service may have a user that its image lacks.
-    fs::write(&passwd, format!("postgres:x:{user}::/:/bin/sh\n"))?;
-    fs::set_permissions(&passwd, fs::Permissions::from_mode(0o644))?;
-    let mut launch = Launch {
-        id: dir.name().into(),
-        name: dir.name().into(),
-        spec: ContainerSpec {
-            entrypoint: Some(vec!["/bin/sh".into(), "-c".into()]),
-            command: Some(vec![format!("{FIND_PROGRAMS}{REPLAY}")]),
-            user: Some(user),
-            working_dir: Some("/".into()),
-            cap_drop: vec!["ALL".into()],
-            oom_score_adj: Some(1_000),
-            ..ContainerSpec::default()
+    let spec = ContainerSpec {
+        entrypoint: Some(vec!["/bin/sh".into(), "-c".into()]),
+        command: Some(vec![format!("{FIND_PROGRAMS}{REPLAY}")]),
+        user: Some(user.clone()),
+        working_dir: Some("/".into()),
+        cap_drop: vec!["ALL".into()],
+        resources: Resources {
+            cpu_shares,
+            ..Resources::default()
         },
-        image: image.config.clone(),
-        hostname: "replay".into(),
-        dir: dir.clone(),
-        slot: None,
+        ..ContainerSpec::default()
     };
-    launch.image.volumes.clear();
-    let mut files = launch.files(
-        images::mount_volatile_rootfs(image, &dir.image_mount())?,
-        &node.volumes,
-    )?;
-    for (source, target, read_only) in [(folder, "/replay", false), (passwd, "/etc/passwd", true)] {
-        files.mounts.push(BindMount {
-            source,
-            target: target.into(),
-            read_only,
-            options: &["nosuid", "nodev"],
-        });
-    }
-    let (spec, mut config) = launch.configure(
-        &files,
-        &ContainerNetwork {
-            etc: EtcBase::Isolated,
-            ..ContainerNetwork::of_node()
-        },
-    )?;
-    let mut network = LinuxNamespace::default();
-    network.set_typ(LinuxNamespaceType::Network);
-    let namespaces = config
-        .linux_mut()
-        .as_mut()
-        .and_then(|linux| linux.namespaces_mut().as_mut());
-    namespaces
-        .ok_or("the container has no namespaces")?
-        .push(network);
-    Ok((spec, config))
-}
-
-async fn remove(node: &NodeContext, dir: &TaskDir) {
-    let removed = node
+    let (container, _) = Isolated::start(node, (spec, image), |dir, _| {
+        // The service may have a user that its image lacks.
+        let passwd = dir.path().join("passwd");
+        fs::write(&passwd, format!("postgres:x:{user}::/:/bin/sh\n"))?;
+        fs::set_permissions(&passwd, fs::Permissions::from_mode(0o644))?;
+        let binds = [
+            (folder.into(), "/replay", false),
+            (passwd, "/etc/passwd", true),
+        ];
+        Ok(binds
+            .map(|(source, target, read_only)| BindMount {
+                source,
+                target: target.into(),
+                read_only,
+                options: &["nosuid", "nodev"],
+            })
+            .into())
+    })
+    .await?;
+    let code = node
         .runtime
-        .delete(dir.name())
+        .wait(container.id())
         .await
-        .map_err(refused)
-        .and_then(|()| {
-            rpc::blocking(|| images::unmount_rootfs(&dir.image_mount())).map_err(refused)?;
-            fs::remove_dir_all(dir.path()).map_err(refused)
-        });
-    if let Err(status) = removed {
-        tracing::warn!(
-            reason = status.message(),
-            "can't remove the container of a replay"
-        );
-    }
-}
-
-/// Removes the containers that an earlier daemon has left. Call it before the first replay.
-pub(in crate::repositories) fn collect(node: &Arc<NodeContext>) {
-    for entry in fs::read_dir(&node.containers_dir)
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        if let Some(name) = entry
-            .file_name()
-            .to_str()
-            .filter(|name| name.starts_with(PREFIX))
-        {
-            let (node, dir) = (node.clone(), TaskDir::new(&node.containers_dir, name));
-            tokio::spawn(async move { remove(&node, &dir).await });
-        }
-    }
+        .map_err(refused)?
+        .code;
+    let output = container.output();
+    let position = String::from_utf8_lossy(&output)
+        .split('"')
+        .find_map(|word| word.strip_prefix("replayed=")?.parse().ok());
+    position.ok_or_else(|| {
+        refused(format!(
+            "PostgreSQL can't replay the log (exit code {code}){}",
+            shown(&output)
+        ))
+    })
 }

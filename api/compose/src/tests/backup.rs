@@ -13,11 +13,13 @@ fn file(volume: &str) -> String {
 fn all_keys_reach_the_stack_and_change_no_service() {
     let (spec, warnings) = read_file(&file(
         "x-backup: {to: 'off${TWO}', schedule: '0 3 * * *', time_zone: Europe/Berlin, keep: {daily: 7, weekly: 4}, \
-         before: 'dump $$USER >/data/d', after: [rm, /data/d], service: db, timeout: 1m, stop: true, max_pause: 2s, binds: true, point_in_time: 7d}",
+         before: 'dump $$USER >/data/d', after: [rm, /data/d], service: db, timeout: 1m, stop: true, max_pause: 2s, binds: true, point_in_time: 7d, \
+         rehearse: '@weekly', load: [load], check: [check]}",
     ))
     .unwrap();
     let expected = BackupPolicy {
         before_release: false,
+        rehearse: Schedule::new("@weekly", "Europe/Berlin").ok(),
         point_in_time_ms: Some(7 * 86_400_000),
         repository: "off2".into(),
         schedule: Schedule::new("0 3 * * *", "Europe/Berlin").unwrap(),
@@ -37,6 +39,8 @@ fn all_keys_reach_the_stack_and_change_no_service() {
             max_pause_ms: Some(2_000),
             binds: true,
             dump: Vec::new(),
+            load: vec!["load".into()],
+            check: vec!["check".into()],
         },
     };
     assert_eq!(spec.policies["shop_data"].backup, Some(expected));

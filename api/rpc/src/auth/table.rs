@@ -90,6 +90,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/ClaimAddresses", Access::OwnNode, Change),
     ("Control/ListStacks", Access::Read, View),
     ("Control/DeployStack", Access::Operate, Change),
+    ("Control/CloneStack", Access::Operate, Change),
     ("Control/ListReleases", Access::Read, View),
     ("Control/CompareReleases", Access::Read, Effect::Read),
     ("Control/ReportRoutes", Access::Operate, Change),

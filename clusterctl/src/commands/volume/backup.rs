@@ -118,6 +118,8 @@ pub struct State {
     next_at: Option<i64>,
     /// Time from which `point_in_time` has each second; `None` unless the archive is current.
     archived_since: Option<i64>,
+    /// Results of the rehearsals; `None` before the first.
+    rehearsal: Option<api::model::Rehearsal>,
 }
 
 impl From<BackupState> for State {
@@ -131,6 +133,7 @@ impl From<BackupState> for State {
             failure: state.failure.map(|failure| failure.message),
             overdue: state.is_overdue,
             next_at: state.next_at,
+            rehearsal: state.rehearsal.and_then(|last| last.try_into().ok()),
             archived_since: state
                 .archive
                 .filter(|archive| archive.trouble.is_empty())
@@ -147,7 +150,7 @@ pub fn column(nodes: &[OnNode]) -> String {
         Some(None) => "none yet".into(),
         Some(Some(at)) => time::ago(at, jiff::Timestamp::now()),
     };
-    if states().any(|state| state.failure.is_some()) {
+    let text = if states().any(|state| state.failure.is_some()) {
         format!("{age} (failing)")
     } else if states().any(|state| state.overdue) {
         format!("{age} (overdue)")
@@ -155,5 +158,13 @@ pub fn column(nodes: &[OnNode]) -> String {
         format!("{age}, and its log")
     } else {
         age
+    };
+    match states()
+        .find_map(|state| state.rehearsal.as_ref())
+        .map(|last| (last.is_fault, &last.proof))
+    {
+        Some((true, _)) => format!("{text}; its rehearsal has failed"),
+        Some((false, Some(proof))) => format!("{text}; {}", proof.text(rpc::now())),
+        _ => text,
     }
 }

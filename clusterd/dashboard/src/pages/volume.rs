@@ -4,8 +4,11 @@ use super::{Address, Page};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, text};
-use api::model::{RestoreWindow, SubjectKind, short_snapshot};
-use api::proto::{ListSnapshotsRequest, RestoreStatus, RestoreStep, VolumePlace, VolumeSnapshot};
+use api::model::{BackupProof, RestoreWindow, SubjectKind, short_snapshot};
+use api::proto::{
+    ListSnapshotsRequest, ListVolumesRequest, RestoreStatus, RestoreStep, VolumePlace,
+    VolumeSnapshot,
+};
 use api::text::format_timestamp;
 use maud::{Markup, html};
 use tonic::Status;
@@ -72,6 +75,16 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         repository: String::new(),
     };
     let mut reply = session.read().list_snapshots(request).await?.into_inner();
+    let listed = session
+        .read()
+        .list_volumes(ListVolumesRequest {
+            names: vec![name.into()],
+            in_bin: false,
+        })
+        .await?;
+    let proof = listed.into_inner().volumes.into_iter().find_map(|row| {
+        BackupProof::try_from(row.backup?.rehearsal.filter(|last| !last.is_fault)?.proof?).ok()
+    });
     reply.snapshots.reverse();
     // The newest base tells the repository and the cluster of the present archive.
     let newest = reply
@@ -113,6 +126,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         }
     };
     Ok(html! {
+        @if let Some(proof) = proof { (parts::notice(Tone::Good, &format!("The backup was {} on node {}.", proof.text(rpc::now()), proof.node))) }
         @for trouble in &reply.troubles { (parts::notice(Tone::Warn, trouble)) }
         @if !windows.is_empty() { (parts::card("window", "The database can return to any second", &parts::table(&["From (UTC)", "To", ""], &times))) }
         (parts::card("snapshots", "Snapshots", &snapshots))
@@ -134,7 +148,7 @@ fn row(snapshot: &VolumeSnapshot, name: &str, may_restore: bool) -> Markup {
             td { (snapshot.hostname) }
             td.number { (text::bytes(part.and_then(|part| part.bytes).unwrap_or(snapshot.bytes))) }
             td.actions {
-                @if may_restore && !is_dump {
+                @if may_restore {
                     (parts::action("Restore", &[("do", "restore"), ("name", name), ("from", &snapshot.repository), ("value", id)]))
                 }
             }

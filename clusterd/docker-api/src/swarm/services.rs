@@ -326,7 +326,10 @@ async fn remove_stack_if_empty(api: &Api, stack: String) -> tonic::Result<()> {
         .is_empty()
     {
         api.control()
-            .remove_stack(RemoveStackRequest { stack })
+            .remove_stack(RemoveStackRequest {
+                is_unused_copy: false,
+                stack,
+            })
             .await?;
     }
     Ok(())

@@ -55,8 +55,10 @@ impl Plan {
                     .problems
                     .push(message!("before_release: {OLD_MANAGER}"));
             }
-            if policy.is_archived() && self.state.level() < api::model::LEVEL_0_5 {
-                return self.problems.push(message!("point_in_time: {OLD_MANAGER}"));
+            if let Some(key) = policy.key_of_0_5()
+                && self.state.level() < api::model::LEVEL_0_5
+            {
+                return self.problems.push(message!("{key}: {OLD_MANAGER}"));
             }
             if policy.standby.is_some_and(|standby| !standby.is_valid()) {
                 let problem = format!("volume {name}: a number in x-standby is out of range");

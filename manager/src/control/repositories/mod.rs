@@ -31,7 +31,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 /// Returns the repository that the user has named, or else that of the volume's policy or last backup, or the only one.
-fn repository_for(
+pub(super) fn repository_for(
     state: &State,
     named: &str,
     volume: &str,

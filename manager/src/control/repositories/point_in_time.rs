@@ -13,7 +13,7 @@ use api::state::State;
 use api::text::format_timestamp;
 use api::{advice, message};
 use scheduler::releases::restore_point;
-use scheduler::volumes::archives;
+use scheduler::volumes::{archives, rehearsals::load_options};
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -77,7 +77,7 @@ pub(super) fn bases(
 }
 
 /// Refuses to restore the end of an archive if a gap precedes it.
-pub(super) fn check_end(
+pub(in crate::control) fn check_end(
     base: &VolumeSnapshot,
     name: &str,
     end: Option<i64>,
@@ -140,6 +140,51 @@ pub(super) async fn read(
     Ok(own)
 }
 
+/// Returns a volume's data of a time, with its size: that second of a database, or else the last snapshot before it.
+pub(in crate::control) async fn of_volume(
+    control: &Control,
+    state: &State,
+    name: &str,
+    at: i64,
+) -> Result<Option<(ReleaseData, u64)>, Status> {
+    let usual = repository_for(state, "", name, "").ok();
+    refresh(control, name).await;
+    let mut all = read(control, usual.as_deref(), name, at).await?;
+    all.retain(|snapshot| generation(state, snapshot).is_some());
+    let replays =
+        archives::policy(state, name).is_some() || all.iter().any(|base| reaches(base, name, at));
+    let request = RestoreVolumeRequest {
+        name: name.into(),
+        ..RestoreVolumeRequest::default()
+    };
+    let can_load = load_options(state, name).is_some();
+    let chosen = match replays {
+        true => Some(
+            restore_plan::choose(state, &request, &bases(state, &request, &all, at)?)?
+                .0
+                .clone(),
+        ),
+        // Lists show whole seconds.
+        false => all.into_iter().rfind(|snapshot| {
+            snapshot.at / 1_000 <= at / 1_000
+                && snapshots::part(snapshot, name).is_some_and(|part| can_load || !part.is_dump)
+        }),
+    };
+    Ok(chosen.and_then(|snapshot| {
+        let part = snapshots::part(&snapshot, name)?.clone();
+        let data = ReleaseData {
+            volume: part.name,
+            repository: snapshot.repository,
+            snapshot: snapshot.id,
+            taken_at: Timestamp(if replays { at } else { snapshot.at }),
+            replays,
+            is_dump: part.is_dump,
+            ..ReleaseData::default()
+        };
+        Some((data, part.bytes.unwrap_or(0)))
+    }))
+}
+
 /// Returns the release that a stack ran at a time, unless `to` names one, and its data: that second of each database, and the
 /// last snapshot before it of each other volume.
 pub(in crate::control) async fn of_stack(
@@ -160,37 +205,11 @@ pub(in crate::control) async fn of_stack(
         })?,
     };
     for name in restore_point::written_by(release) {
-        let usual = repository_for(&state, "", &name, "").ok();
-        refresh(control, &name).await;
-        let mut all = read(control, usual.as_deref(), &name, at).await?;
-        all.retain(|snapshot| generation(&state, snapshot).is_some());
-        let replays = archives::policy(&state, &name).is_some()
-            || all.iter().any(|base| reaches(base, &name, at));
-        let request = RestoreVolumeRequest {
-            name,
-            ..RestoreVolumeRequest::default()
-        };
-        let has_files = |snapshot: &VolumeSnapshot| {
-            snapshots::part(snapshot, &request.name).is_some_and(|part| !part.is_dump)
-        };
-        let chosen = match replays {
-            true => Some(
-                restore_plan::choose(&state, &request, &bases(&state, &request, &all, at)?)?
-                    .0
-                    .clone(),
-            ),
-            false => all
-                .into_iter()
-                .rfind(|snapshot| snapshot.at <= at && has_files(snapshot)),
-        };
-        data.extend(chosen.map(|snapshot| ReleaseData {
-            volume: request.name,
-            repository: snapshot.repository,
-            snapshot: snapshot.id,
-            taken_at: Timestamp(if replays { at } else { snapshot.at }),
-            replays,
-            ..ReleaseData::default()
-        }));
+        data.extend(
+            of_volume(control, &state, &name, at)
+                .await?
+                .map(|(data, _)| data),
+        );
     }
     match data.iter().any(|volume| volume.replays) {
         true => Ok((release.number, data)),

@@ -54,7 +54,9 @@ pub fn begin(
     let mut notes = Vec::new();
     let (snapshot, from) = planner.snapshot(snapshots, &mut notes)?;
     let name = &request.name;
-    if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump) {
+    if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump)
+        && scheduler::volumes::rehearsals::load_options(state, name).is_none()
+    {
         let cause = message!(
             "{} is a dump, and has no files of {}",
             snapshots::title(snapshot),
@@ -63,7 +65,10 @@ pub fn begin(
         let if_lost = advice!("If the volume is lost, first let its service start empty with {command}" => volume_forget(None, name));
         return Err(Refusal::first(
             cause
-                .and(snapshots::dump_cure(&snapshot.id, name))
+                .and(
+                    advice!("add load to its x-backup, deploy, and try again,")
+                        .or(snapshots::dump_cure(&snapshot.id, name)),
+                )
                 .joined(". ", if_lost),
         ));
     }
@@ -145,6 +150,7 @@ pub(super) fn start(
             snapshot: snapshot.id.clone(),
             taken_at: Timestamp(until.unwrap_or(snapshot.at)),
             replays: until.is_some(),
+            loads: snapshots::part(snapshot, source).is_some_and(|part| part.is_dump),
             source: source.clone(),
             from: own.map(|(_, copy)| copy.node),
             to: to.id,
@@ -191,7 +197,8 @@ pub fn for_rollback(
             if let Some(restore) = &mut volume.last_restore {
                 restore.stack.clone_from(&release.stack);
                 if let Some(own) = parts.iter().find(|part| part.volume == volume.name) {
-                    (restore.taken_at, restore.replays) = (own.taken_at, own.replays);
+                    (restore.taken_at, restore.replays, restore.loads) =
+                        (own.taken_at, own.replays, own.is_dump);
                 }
                 parts
                     .iter_mut()

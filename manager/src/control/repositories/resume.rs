@@ -157,6 +157,7 @@ fn start(
                 snapshot: snapshot.id.clone(),
                 taken_at: Timestamp(until.unwrap_or(snapshot.at)),
                 replays: until.is_some(),
+                loads: snapshots::part(snapshot, name).is_some_and(|part| part.is_dump),
                 source: name.to_owned(),
                 from: awaited.from,
                 to,
@@ -228,7 +229,9 @@ fn snapshot_of<'l>(
         best.ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))?;
     let until = ranking.copies.first().and_then(|best| Some(best.until?.0));
     super::point_in_time::check_end(best, name, until).map_err(|refusal| refusal.text)?;
-    match snapshots::part(best, name).is_some_and(|part| part.is_dump) {
+    match snapshots::part(best, name).is_some_and(|part| part.is_dump)
+        && scheduler::volumes::rehearsals::load_options(state, name).is_none()
+    {
         false => Ok((best, until)),
         true => Err(message!(
             "its backup is a dump";

@@ -3,8 +3,8 @@
 use super::{find, repository_for, restore_plan};
 use crate::ReplyStream;
 use crate::control::Control;
-use crate::leader::failed_on;
 use crate::leader::repositories::{Session, check_release, generation};
+use crate::leader::{Leader, failed_on};
 use crate::refusal::Refusal;
 use api::model::{
     ClusterVolume, DataCopy, Line, Message, Ranking, Repository, VolumeCopy, data_title, rank,
@@ -27,12 +27,15 @@ use tonic::{Code, Status};
 const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a volume's part of a snapshot.
-pub(super) fn part<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> Option<&'s SnapshotPart> {
+pub(in crate::control) fn part<'s>(
+    snapshot: &'s VolumeSnapshot,
+    name: &str,
+) -> Option<&'s SnapshotPart> {
     snapshot.parts.iter().find(|part| part.name == name)
 }
 
 /// Ranks snapshots of a volume. `of` is the copy whose data they would replace.
-pub(super) fn ranked<'s>(
+pub(in crate::control) fn ranked<'s>(
     state: &State,
     name: &str,
     of: Option<(&ClusterVolume, &VolumeCopy)>,
@@ -208,8 +211,8 @@ pub async fn read_dump(
 }
 
 /// Returns the snapshots of a repository that have a volume, or any if the name is empty. The oldest comes first.
-pub(super) async fn read(
-    control: &Control,
+pub(in crate::control) async fn read(
+    control: &Leader,
     repository: &Repository,
     name: &str,
 ) -> Result<Vec<VolumeSnapshot>, Status> {

@@ -142,6 +142,22 @@ impl Scene {
         change(volume.backups[0].archive.insert(archive));
     }
 
+    fn rehearsal(&mut self, is_fault: bool, reason: &str) {
+        self.archive(|_| {});
+        for backup in Arc::make_mut(&mut self.0.stacks[0])
+            .policies
+            .values_mut()
+            .flat_map(|policy| &mut policy.backup)
+        {
+            backup.rehearse = Some(backup.schedule.clone());
+        }
+        self.volume().backups[0].rehearsal = Some(api::model::Rehearsal {
+            is_fault,
+            failure: reason.into(),
+            ..Default::default()
+        });
+    }
+
     fn record<T: RecordContent>(&mut self, name: &str, content: T) {
         let mut state = State::from_tables(self.0.clone());
         let op = state.put_record(name, content);
@@ -356,6 +372,7 @@ fn losses() -> Scenes {
             "A restore waits",
             status(|it| {
                 it.volume().last_restore = Some(VolumeRestore {
+                    loads: false,
                     id: CopyId(8),
                     copy: CopyId(9),
                     repository: "offsite".into(),
@@ -385,6 +402,14 @@ fn losses() -> Scenes {
                     (archive.base, archive.broken_at) = (String::new(), Some(EARLIER))
                 })
             }),
+        ),
+        (
+            "A rehearsal has failed",
+            status(|scene| scene.rehearsal(true, "its last backup is empty")),
+        ),
+        (
+            "A rehearsal can't run",
+            status(|scene| scene.rehearsal(false, "node web2 went down")),
         ),
         (
             "The check of a repository fails",

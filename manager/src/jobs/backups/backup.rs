@@ -182,8 +182,12 @@ impl Backup {
                 }
                 Some((part.name.as_str(), own))
             });
-            let noted =
-                backups::note_success(&observed, (results, self.node), self.serves.as_ref());
+            let noted = backups::note_success(
+                &observed,
+                (results, self.node),
+                self.serves.as_ref(),
+                user.is_some(),
+            );
             Ok(Change::of(noted.into_iter().map(put).collect()))
         };
         leader.change_by(user, note).await.map_err(|status| {

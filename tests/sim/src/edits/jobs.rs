@@ -93,7 +93,7 @@ impl Cluster {
                     },
                 )
             });
-            let noted = note_success(&observed, (results, node), Some(&run));
+            let noted = note_success(&observed, (results, node), Some(&run), false);
             self.commit(noted.into_iter().map(put).collect())?;
         }
         Ok(saved)

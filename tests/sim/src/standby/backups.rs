@@ -96,7 +96,7 @@ impl Step<'_> {
             .copies
             .keys()
             .map(|name| (name.as_str(), backup.clone()));
-        let noted = note_success(&observed, (results, node), serves);
+        let noted = note_success(&observed, (results, node), serves, false);
         self.changes.push(noted.into_iter().map(put).collect());
         Ok(())
     }

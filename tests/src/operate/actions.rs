@@ -107,6 +107,8 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::RestoreAt => archive::go_back(cluster, false),
         Action::RollbackAt => archive::go_back(cluster, true),
         Action::Burn => archive::burn(cluster),
+        Action::Clone => super::copies::clone(cluster),
+        Action::Rehearse => super::copies::rehearse(cluster),
         Action::LosePack => storage::lose_pack(cluster),
         Action::EmptyVolume => storage::empty_volume(cluster),
         Action::Thin(store) => {

@@ -9,6 +9,7 @@ mod archive;
 mod checks;
 mod clients;
 mod cluster;
+mod copies;
 mod edits;
 mod faults;
 mod machines;

@@ -43,6 +43,10 @@ pub enum Action {
     RollbackAt,
     /// Destroys the database's node with its disk, and continues from the archive.
     Burn,
+    /// Copies the stack, and drops the copy's table.
+    Clone,
+    /// Waits for a rehearsal of the database's backup.
+    Rehearse,
     /// Restores the oldest snapshot, and puts the replaced data back.
     PutBack(Store),
     /// Deletes a file with data from the repository, and backs up again.
@@ -134,6 +138,7 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
         vec![Action::RestoreAt, Action::RollbackAt, Action::Burn],
+        vec![Action::Clone, Action::Rehearse],
         vec![Action::Promote],
         vec![Action::Prune, Action::Redeploy, Action::Undelete],
         vec![Action::FollowCures],
@@ -228,6 +233,8 @@ impl fmt::Display for Action {
             Self::RestoreAt => write!(f, "restore-at"),
             Self::RollbackAt => write!(f, "rollback-at"),
             Self::Burn => write!(f, "burn"),
+            Self::Clone => write!(f, "clone"),
+            Self::Rehearse => write!(f, "rehearse"),
             Self::LosePack => write!(f, "lose-pack"),
             Self::EmptyVolume => write!(f, "empty db"),
             Self::Thin(store) => write!(f, "thin {}", store.key()),

@@ -139,13 +139,11 @@ fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
         deploy_blog(node)?;
         let (tasks, url) = (blog_tasks(node)?, sql(node, "blog", SITE_URL)?);
         let chore = Chore::new(node, "Make a staging copy")?;
-        let [create, remove] = chore.blocks()?;
-        let file = chore.fenced("yaml").concat();
-        write(
-            node,
-            "staging.yml",
-            &file.replace("198.51.100.7", "127.0.0.1"),
-        )?;
+        let [clone, rename, remove] = chore.blocks()?;
+        let create = [
+            clone.concat().replace("198.51.100.7", "127.0.0.1"),
+            rename.concat(),
+        ];
         node.fails(
             "c deploy -c production.yml staging",
             "belongs to service blog_web",
@@ -177,6 +175,7 @@ fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
         chore.follow(&create)?;
         node.prints("c exec staging_web cat /var/www/html/upload", "photo")?;
 
+        node.prints_soon("c doctor | grep -c 'was proven'", "2")?;
         same(&blog_tasks(node)?, &tasks)?;
         same(&sql(node, "blog", SITE_URL)?, &url)?;
         node.prints("c exec blog_web cat /var/www/html/upload", "photo")?;

@@ -1,5 +1,5 @@
 x-safe: &safe
-  x-backup: {to: offsite, schedule: "0 3 * * *", keep: {daily: 7, weekly: 4}, before_release: true}
+  x-backup: {to: offsite, schedule: "0 3 * * *", keep: {daily: 7, weekly: 4}, before_release: true, rehearse: "@weekly"}
   x-standby: {every: 1m, failover: automatic}
 
 services:

@@ -10,6 +10,7 @@ pub mod changes;
 pub mod dashboard;
 pub mod databases;
 pub mod docker;
+pub mod edit;
 pub mod encryption;
 pub mod failover;
 pub mod fifty;

@@ -12,7 +12,15 @@ use crate::web::{Client, Load};
 use crate::{Lab, paths, run, wait_for};
 
 /// Names of the measurements of releases.
-pub const ROWS: [&str; 3] = ["bad-releases", "many-releases", "mistakes"];
+pub const ROWS: [&str; 7] = [
+    "edit-plain",
+    "edit-backup",
+    "edit-archive",
+    "edit-docker",
+    "bad-releases",
+    "many-releases",
+    "mistakes",
+];
 
 const URL: &str = "http://www.bench.test/";
 const LIMIT: Duration = Duration::from_secs(300);

@@ -27,7 +27,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: release fifty deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change routes route-requests bad-releases many-releases mistakes sources guard\n\
+    published encrypted port-change routes route-requests edit bad-releases many-releases mistakes sources guard\n\
     docker images buildx plan-100 volumes backups databases archives failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput\n  bench --earlier c822373f memory"
 )]
@@ -184,6 +184,7 @@ fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
         "bad-releases" => cluster_tests::bench::releases::bad(bin_dir),
         "many-releases" => cluster_tests::bench::releases::many(bin_dir),
         "mistakes" => cluster_tests::bench::mistakes::measure(bin_dir),
+        row if row.starts_with("edit-") => cluster_tests::bench::edit::measure(bin_dir, row),
         "sources" => cluster_tests::bench::sources::measure(bin_dir),
         "guard" => cluster_tests::bench::guard::measure(bin_dir),
         "history" => cluster_tests::bench::history::measure(bin_dir),

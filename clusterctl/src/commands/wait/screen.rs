@@ -193,6 +193,18 @@ impl<'a> Screen<'a> {
             .map(|it| it.wanted.saturating_sub(it.completed))
             .sum();
         let is_updating = rows.iter().any(|it| it.service.proven.is_some());
+        let updates = || {
+            rows.iter()
+                .filter_map(|row| Some(row.service.update.as_ref()?.state))
+                .filter(|state| !state.has_ended())
+        };
+        if self.is_deploy
+            && worst == Stage::Watched
+            && updates().next().is_some()
+            && updates().all(|state| state == api::model::UpdateState::Updating)
+        {
+            self.print_once(&message!("The new version is live."));
+        }
         let mut status = match counts.len() {
             _ if worst == Stage::Watched && is_updating => {
                 "watching the new tasks for failures".to_owned()

@@ -60,3 +60,24 @@ fn a_new_service_that_keeps_crashing_before_it_listens_fails_its_release() {
         node.prints_soon("grep 'release 1 has failed' said", "exit code 3")
     });
 }
+
+#[test]
+fn a_task_that_ignores_its_signal_is_awaited_only_for_its_data_and_its_clients() {
+    in_lab(1, |[node]| {
+        node.deploy("x-deaf: &deaf {image: 'busybox:1', command: httpd -f, environment: [V]}
+services:
+  unused: *deaf
+  visited: *deaf
+  writer: {<<: *deaf, volumes: [/data]}
+  client: {<<: *idle, command: sh -c 'while :; do sleep 50 | nc visited 80; done', depends_on: [visited]}")?;
+        node.prints_soon("c exec s_visited netstat -tn", "ESTABLISHED")?;
+        let said = node.ok("V=2 c deploy s")?;
+        let is_slow = ["unused", "visited", "writer"]
+            .map(|name| said.contains(&format!("s_{name} is slow to stop")));
+        ensure!(
+            is_slow == [false, true, true] && said.contains("The new version is live."),
+            "{said}"
+        );
+        Ok(())
+    });
+}

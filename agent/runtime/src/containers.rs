@@ -192,15 +192,15 @@ impl Runtime {
             .unwrap_or(Signal::TERM))
     }
 
-    /// Returns a container's stop signal, and true if the kernel would drop it now.
+    /// Returns a container's stop signal, and the id of its process 1 if the kernel would drop that signal now.
     ///
     /// # Errors
     /// When the container doesn't run.
-    pub fn stop_signal(&self, id: &str) -> Result<(Signal, bool)> {
-        let signal = self.own_signal(id)?;
+    pub fn stop_signal(&self, id: &str) -> Result<(Signal, Option<i32>)> {
+        let (signal, init) = (self.own_signal(id)?, self.running(id)?.init);
         Ok((
             signal,
-            self.running(id)?.init.drops(signal.number()) == Some(true),
+            (init.drops(signal.number()) == Some(true)).then_some(init.pid),
         ))
     }
 

@@ -1,4 +1,4 @@
-//! Waits for the end of a task's container, and finds its reason.
+//! Stops a task's container, waits for its end, and finds the reason.
 
 use super::assigned_task::AssignedTask;
 use super::task_network::{OWNER_LABEL, shared_namespace};
@@ -6,6 +6,44 @@ use super::task_state::Exit;
 use crate::node_context::NodeContext;
 use api::model::Reason;
 use std::time::Duration;
+
+/// Interval at which the connections of a stopping container are read.
+const CLIENTS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Stops the task's container. A program that never receives its signal can't use the default grace period, so it is killed
+/// once it has no client, unless it may be writing data.
+pub(super) async fn stop(node: &NodeContext, assigned: &AssignedTask) {
+    let (id, container) = (assigned.task.id.to_string(), &assigned.template.container);
+    let may_hurry = container.stop_grace_ms.is_none()
+        && !container
+            .mounts
+            .iter()
+            .any(api::model::Mount::is_writable_data)
+        && node.slot_dir(&assigned.task).targets().is_empty();
+    // Read before the signal is sent, since a handler may remove itself.
+    let deaf = may_hurry
+        .then(|| node.runtime.stop_signal(&id).ok()?.1)
+        .flatten();
+    let unused = async {
+        let pid = deaf?;
+        while tokio::task::spawn_blocking(move || overlay::linux::has_clients(pid))
+            .await
+            .ok()?
+        {
+            tokio::time::sleep(CLIENTS_INTERVAL).await;
+        }
+        // A program that was just starting may have set its handler in time.
+        node.runtime.stop_signal(&id).ok()?.1
+    };
+    let stopped = tokio::select! {
+        biased;
+        stopped = node.runtime.stop(&id, None, Duration::from_millis(assigned.stop_grace_ms())) => stopped,
+        Some(_) = unused => node.runtime.stop(&id, None, Duration::ZERO).await,
+    };
+    if let Err(error) = stopped {
+        tracing::warn!(task = %id, %error, "can't stop the container");
+    }
+}
 
 /// Waits until the task's container has ended. A container that joins a namespace of another one is stopped when the other
 /// one ends, because the namespace ends with it. The restart then joins the new one.
@@ -15,16 +53,13 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
     tokio::pin!(ended);
     let mut lost_owner = false;
     let status = tokio::select! {
-        status = &mut ended => status,
-        () = owner_ended(node, assigned, &id) => {
-            lost_owner = true;
-            let grace = Duration::from_millis(assigned.stop_grace_ms());
-            if let Err(error) = node.runtime.stop(&id, None, grace).await {
-                tracing::warn!(task = %id, %error, "can't stop a container that has lost a shared namespace");
+            status = &mut ended => status,
+            () = owner_ended(node, assigned, &id) => {
+                lost_owner = true;
+    stop(node, assigned).await;
+                ended.await
             }
-            ended.await
-        }
-    };
+        };
     let is_restart = node.observer.is_restart(assigned.task.id);
     node.observer
         .ended(assigned.task.id, status.as_ref().ok().cloned());

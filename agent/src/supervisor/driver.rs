@@ -259,10 +259,7 @@ impl Driver {
                     }
                     self.watch_for(symptoms::slow_stop(&node, &assigned));
                     self.steps.spawn(async move {
-                        let grace = Duration::from_millis(assigned.stop_grace_ms());
-                        if let Err(error) = node.runtime.stop(&id.to_string(), None, grace).await {
-                            tracing::warn!(task = %id, %error, "can't stop the container");
-                        }
+                        super::container_end::stop(&node, &assigned).await;
                         StepResult::Nothing
                     });
                 }

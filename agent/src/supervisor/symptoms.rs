@@ -39,12 +39,12 @@ pub(super) fn slow_stop(
     let signal = node.runtime.stop_signal(&assigned.task.id.to_string());
     let grace_ms = assigned.stop_grace_ms();
     async move {
-        let (signal, is_dropped) = signal
+        let (signal, deaf) = signal
             .ok()
             .filter(|_| Duration::from_millis(grace_ms) > SLOW_STOP)?;
         sleep(SLOW_STOP).await;
         let grace = seconds_text(grace_ms);
-        Some(Input::Symptom(match is_dropped {
+        Some(Input::Symptom(match deaf.is_some() {
             true => Reason::IgnoresSignal.with(format!(" {signal}, so it is killed after {grace}")),
             false => Reason::StopsSlowly
                 .with(format!(" {signal}, and has a stop_grace_period of {grace}")),

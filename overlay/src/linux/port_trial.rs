@@ -1,4 +1,4 @@
-//! Connects to a task's port from inside its namespace.
+//! Connects to a task's port from inside its namespace, and reads its sockets.
 
 use super::{Ns, RESOLVER};
 use crate::Result;
@@ -12,6 +12,9 @@ use std::{
 
 /// A connection inside one namespace takes longer only if the listener's queue is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
+const LISTEN: u8 = 10;
+/// The states FIN-WAIT-2, TIME-WAIT and CLOSE.
+const ALL_SENT: [u8; 3] = [5, 6, 7];
 
 /// Result of a connection to a task.
 #[derive(Debug)]
@@ -37,21 +40,39 @@ pub(crate) fn try_port(netns: &Path, addr: SocketAddr, lists: bool) -> Result<Po
 /// Returns the addresses at which programs in this thread's network namespace accept TCP connections.
 #[must_use]
 pub fn listeners() -> BTreeSet<SocketAddr> {
-    // A kernel without IPv6 lacks the second table.
-    let tables =
-        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/thread-self/net/{table}")));
-    let lines = tables.iter().flatten().flat_map(|table| table.lines());
-    lines
-        .filter_map(listener)
-        .filter(|addr| *addr != RESOLVER.into())
+    let all = sockets("thread-self").into_iter();
+    all.filter(|(addr, state)| *state == LISTEN && *addr != RESOLVER.into())
+        .map(|(addr, _)| addr)
         .collect()
 }
 
-/// Returns the local address in a line of the socket table, if the state is LISTEN.
-fn listener(line: &str) -> Option<SocketAddr> {
+/// Returns true if a client in or outside a process's network namespace may still await data from one of its TCP ports. Blocks.
+#[must_use]
+pub fn has_clients(pid: i32) -> bool {
+    let all = sockets(&pid.to_string());
+    let ports = BTreeSet::from_iter(
+        all.iter()
+            .filter(|(_, state)| *state == LISTEN)
+            .map(|(addr, _)| addr.port()),
+    );
+    all.iter().any(|(addr, state)| {
+        *state != LISTEN && !ALL_SENT.contains(state) && ports.contains(&addr.port())
+    })
+}
+
+/// Returns the local addresses and the states of the TCP sockets that a folder in `/proc` lists.
+fn sockets(process: &str) -> Vec<(SocketAddr, u8)> {
+    // A kernel without IPv6 lacks the second table.
+    let tables =
+        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{process}/net/{table}")));
+    let lines = tables.iter().flatten().flat_map(|table| table.lines());
+    lines.filter_map(socket).collect()
+}
+
+fn socket(line: &str) -> Option<(SocketAddr, u8)> {
     let mut fields = line.split_whitespace();
     let (address, port) = fields.nth(1)?.split_once(':')?;
-    fields.nth(1).filter(|state| *state == "0A")?;
+    let state = u8::from_str_radix(fields.nth(1)?, 16).ok()?;
     // The kernel prints each four bytes as a number in the machine's byte order.
     let mut bytes = Vec::new();
     for at in (0..address.len()).step_by(8) {
@@ -65,5 +86,5 @@ fn listener(line: &str) -> Option<SocketAddr> {
         Ok(bytes) => IpAddr::from(bytes),
         Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
     };
-    Some((address, u16::from_str_radix(port, 16).ok()?).into())
+    Some(((address, u16::from_str_radix(port, 16).ok()?).into(), state))
 }

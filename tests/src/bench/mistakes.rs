@@ -148,7 +148,11 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let mut samples = Samples::default();
     for (name, service, keys, cause) in mistakes() {
         // The release before has the task that ignores its signal.
-        write(&lab, "web", &json!({"init": keys["init"] != false}))?;
+        write(
+            &lab,
+            "web",
+            &json!({"init": keys["init"] != false, "stop_grace_period": "10s"}),
+        )?;
         shell(&lab, "clusterctl deploy notes")?.checked()?;
         let visitor = vec![Client::new(lab.node(1).address())];
         // Only this mistake needs visitors to show.

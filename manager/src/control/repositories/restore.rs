@@ -93,6 +93,13 @@ pub async fn start(
             snapshots =
                 control.read_own(|state| point_in_time::bases(state, &request, &snapshots, at))?;
         }
+        // A user who names a snapshot wants all its volumes as they were then.
+        if request.at.is_none() && !request.snapshot.is_empty() {
+            snapshots
+                .iter_mut()
+                .flat_map(|snapshot| &mut snapshot.parts)
+                .for_each(|part| part.log = None);
+        }
         let (chosen, end) = restore_plan::settled(control, &request, &snapshots)?;
         let at = if request.at == Some(LATEST) {
             chosen.log_end(&request.name)

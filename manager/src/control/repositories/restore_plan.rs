@@ -72,6 +72,9 @@ pub fn begin(
                 .joined(". ", if_lost),
         ));
     }
+    if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump) {
+        notes.push(message!("The new database has only what the dump and its service's variables create, so it may lack other users and databases."));
+    }
     let sources = planner.sources(snapshot, &mut notes);
     start(&planner, (snapshot, from), &sources, notes, ids)
 }
@@ -139,10 +142,8 @@ pub(super) fn start(
         let on = |node| copies.iter().find(|(_, copy)| Some(copy.node) == node);
         let only = copies.first().filter(|_| copies.len() == 1);
         let own = on(Some(to.id)).or(on(from)).or(only);
-        let until = planner
-            .request
-            .at
-            .filter(|_| *source == planner.request.name);
+        let until = planner.until(snapshot, source);
+        super::point_in_time::check_end(snapshot, source, until)?;
         volume.last_restore = Some(VolumeRestore {
             id,
             copy: CopyId(ids()),
@@ -451,6 +452,17 @@ impl<'a> Planner<'a> {
         )))
     }
 
+    /// Returns the time up to which a volume's log is replayed. A database that comes along with another volume keeps its commits.
+    fn until(&self, snapshot: &VolumeSnapshot, source: &str) -> Option<i64> {
+        let RestoreVolumeRequest { name, at, .. } = self.request;
+        match source == name {
+            true => *at,
+            false => snapshot
+                .log_end(source)
+                .map(|end| at.map_or(end, |at| at.min(end))),
+        }
+    }
+
     /// Returns the volumes that are restored, each with its name in the snapshot.
     fn sources(
         &self,
@@ -476,6 +488,12 @@ impl<'a> Planner<'a> {
         };
         for other in others.extract_if(.., comes_along) {
             sources.insert(other.to_owned(), other.to_owned());
+            let moment = self.until(snapshot, other).map_or(moment.clone(), |at| {
+                format!(
+                    "its archived commits of {}",
+                    api::text::format_timestamp(at)
+                )
+            });
             notes.push(message!(
                 "{} goes back to {moment}, because it is used together with {name}", data_title(other);
                 "--only leaves it as it is"

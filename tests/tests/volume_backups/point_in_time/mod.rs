@@ -210,3 +210,21 @@ fn a_second_data_folder_a_former_target_and_a_new_repository_spoil_no_restore() 
         db.prints("show max_slot_wal_keep_size", "-1")
     });
 }
+
+#[test]
+#[ignore = "long: make test-long"]
+fn the_restore_of_a_databases_other_volume_keeps_its_commits() {
+    in_lab(1, |[node]| {
+        node.ok(&format!("{} offsite /srv/backups", create(node)?))?;
+        let file = file("point_in_time: 1d")
+            .replace("['db:", "['etc:/conf', 'db:")
+            .replace("volumes: {", "volumes: {etc: {}, ");
+        let db = Database::deploy(node, &file)?;
+        db.insert_archived(1)?;
+        node.prints(
+            "c volume restore s_etc",
+            "s_db goes back to its archived commits",
+        )?;
+        db.has_rows("1")
+    });
+}

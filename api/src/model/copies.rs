@@ -192,7 +192,7 @@ impl DataCopy {
         let now = jiff::Timestamp::from_millisecond(now.0).unwrap_or_default();
         let is_ahead = self.at.0 > now.as_millisecond() + 60_000;
         let age = match self.until.unwrap_or(self.at).0 {
-            _ if self.is_following => Some("up to the last seconds".into()),
+            _ if self.is_following => Some("up to its last upload".into()),
             0 => None,
             at if is_ahead => Some(format!(
                 "dated {} by a wrong clock",

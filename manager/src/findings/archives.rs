@@ -70,7 +70,7 @@ pub(super) fn findings(
             let cure = if cure.is_empty() { advice!("correct the cause. The upload then catches up by itself") } else { cure };
             finding(Severity::Warning, format!("the newest commits of {title} are not archived yet: {reason}"), cure.into())
         } else {
-            record.base_due.filter(|due| archive.base.is_empty() && now.since_ms(*due) > BASE_WAIT_MS && copy.failure().is_none())?;
+            record.base_due.filter(|due| !archive.id.is_empty() && archive.base.is_empty() && now.since_ms(*due) > BASE_WAIT_MS && copy.failure().is_none())?;
             finding(Severity::Warning, format!("new commits of {title} are unprotected until its archive has a first backup"), backup())
         })
     });

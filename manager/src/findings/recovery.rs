@@ -21,9 +21,7 @@ fn title(copy: &DataCopy, now: Timestamp) -> String {
     match copy.kind {
         // The stored time of a standby lags.
         CopyKind::Standby => format!("its standby copy on {}", copy.hostname),
-        CopyKind::Snapshot if copy.is_following => {
-            "its archive, which ends seconds before the outage".into()
-        }
+        CopyKind::Snapshot if copy.is_following => "its archive, up to its last upload".into(),
         CopyKind::Snapshot => format!("its backup of {age}"),
         CopyKind::Dump => format!("its dump of {age}"),
         CopyKind::Aside => format!("the copy that was set aside {age}"),

@@ -54,10 +54,7 @@ fn the_last_commits_outlive_their_node_and_then_the_cluster() {
         |db, [manager, worker], server| {
             db.insert_archived(1)?;
             worker.0.replace_disk()?;
-            manager.prints_soon(
-                "c status",
-                "its archive, which ends seconds before the outage",
-            )?;
+            manager.prints_soon("c status", "its archive, up to its last upload")?;
             manager.ok(&cure("volume restore"))?;
             db.has_rows("1")?;
             db.wait_for_window()?;

@@ -36,7 +36,7 @@ impl fmt::Display for Source {
         match self {
             Self::Archive { repository } => write!(
                 f,
-                "continues from its archive in {repository}, which ends seconds before the outage"
+                "continues from its archive in {repository}, up to its last upload"
             ),
             Self::Standby { node, taken_at } => {
                 write!(

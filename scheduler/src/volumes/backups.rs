@@ -429,7 +429,12 @@ fn is_stray(state: &State, observed: &Observed<'_>, volume: &ClusterVolume, on: 
 fn works_at(state: &State, observed: &Observed<'_>, name: &str, on: NodeId) -> Option<Timestamp> {
     let mut at = Timestamp::default();
     for service in writers(observed, name) {
-        if service.spec.job || service.spec.mode.replicas() == Some(0) {
+        // A backup with `stop` must not cancel itself.
+        let is_stopped = state.tasks_of_service(service.id).any(|task| {
+            task.status.message.reason() == Some(api::model::Reason::StoppedForCopy)
+                && state.is_current(service, task)
+        });
+        if is_stopped || service.spec.job || service.spec.mode.replicas() == Some(0) {
             continue;
         }
         let tasks = state.tasks_of_service(service.id);

@@ -276,9 +276,26 @@ async fn check_second_copy(client: &Client, spec: &api::model::StackSpec, own: &
         ));
     }
     if let Some(other) = twins.first() {
-        screen::remark(format!(
-            "{name} is a new stack beside {other}, with all services of the file and its own volumes."
-        ));
+        let names = spec
+            .services
+            .values()
+            .flat_map(|service| &service.spec.template.container.mounts)
+            .filter_map(|mount| match &mount.source {
+                api::model::MountSource::Volume(volume)
+                    if !volume.contains(name) && !api::template::is_template(volume) =>
+                {
+                    Some(volume)
+                }
+                _ => None,
+            });
+        screen::remark(match names.min() {
+            Some(shared) => api::warning!(
+                "{name} is a new stack beside {other}, but volume {shared} has a fixed name, so they may share its data"
+            ),
+            None => message!(
+                "{name} is a new stack beside {other}, with all services of the file and its own volumes."
+            ),
+        });
     }
     Ok(())
 }

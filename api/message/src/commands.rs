@@ -164,6 +164,7 @@ commands! {
         stack_ls(): None = "clusterctl stack ls";
         stack_output(stack, run: u64): None = "clusterctl stack source {} --output {}";
         stack_resume(stack): Pause = "clusterctl stack resume {}";
+        stack_clone(source, name): Pause = "clusterctl stack clone {} {}";
         stack_rm(stack): Data = "clusterctl stack rm {}";
         stack_rollback(stack): Pause = "clusterctl stack rollback {}";
         stack_rollback_data(release: u64, stack): Changes = "clusterctl stack rollback --data --to {} {}";

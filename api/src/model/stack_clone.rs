@@ -10,7 +10,7 @@ pub const CLONE_LABEL: &str = "clusterd.copy";
 /// CPU weight of a copy's containers: an eighth of the default.
 pub const CLONE_CPU_SHARES: u64 = 128;
 
-/// Marks the stack of the record's name as a copy. The record stays until the copy's volumes are gone.
+/// Marks the stack of the record's name as a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
 pub struct StackClone {
     /// Distinguishes it from earlier copies of the same name.
@@ -53,6 +53,8 @@ pub enum CloneStep {
     Running,
     /// The stack is removed, and its volumes follow.
     Removing,
+    /// Only the name is left, so that a deploy onto it makes no open stack.
+    Expired,
 }
 
 /// A volume of a [`StackClone`].

@@ -116,6 +116,13 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
     if let Some(scope) = reach.scope(before) {
         judge_data(before, &scope, ops, at, &mut verdict)?;
     }
+    // The volumes of a copy go with it.
+    verdict.changes.retain(|change| {
+        change.kind != Kind::Unmounted
+            || !before
+                .records::<api::model::StackClone>()
+                .any(|clone| clone.content.has_volume(&change.data))
+    });
     verdict.changes.extend(opened);
     // Only a node's own report tells its folders from its files, and no pass may have stored them yet.
     if matches!(ops[..], [Op::RemoveNode(_)]) {

@@ -6,8 +6,7 @@ use super::{Change, Control, actor, clones, deploy, lookup, releases, sources};
 use crate::refusal::Refusal;
 use crate::sources::handover;
 use api::model::{
-    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, RecordBody, ServiceMode, StackClone, StackSource,
-    StackSpec,
+    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, ServiceMode, StackClone, StackSource, StackSpec,
 };
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
@@ -220,13 +219,11 @@ pub async fn remove(
     request: RemoveStackRequest,
 ) -> Result<RemoveStackReply, Status> {
     control
-        .change_stack(&request.stack, |state, _| {
-let (mut ops, answer) = removal(state, &request.stack)?;
-if let Some(Op::PutRecord(record)) = ops.last_mut() && let RecordBody::StackClone(clone) = &mut record.body {
-clone.is_used &= !request.is_unused_copy;
-let remark = api::message!("The volumes of the copy {} go to the bin", request.stack; "see {command}" => volume_ls_bin());
-control.remarks().extend((clone.is_used && !clone.volumes.is_empty()).then_some(remark));
-}
+        .change_stack(&request.stack, |state, now| {
+            let (mut ops, answer) = removal(state, &request.stack)?;
+            control
+                .remarks()
+                .extend(clones::on_removal(state, &request, &mut ops, now));
             Ok(Change { ops, answer })
         })
         .await
@@ -239,15 +236,21 @@ control.remarks().extend((clone.is_used && !clone.volumes.is_empty()).then_some(
 /// If it doesn't exist.
 pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply), Refusal> {
     let (mut ops, mut answer) = (Vec::new(), RemoveStackReply::default());
+    if state
+        .record::<StackClone>(name)
+        .is_some_and(|clone| clone.content.step == CloneStep::Expired)
+    {
+        ops.push(Op::remove_record::<StackClone>(name));
+    }
     if let Some(source) = state.record::<StackSource>(name) {
         ops.push(Op::remove_record::<StackSource>(name));
         answer
             .removed
             .push(format!("source {}", source.content.settings.url));
-        // No commit may have worked yet.
-        if !state.stacks().contains_key(name) {
-            return Ok((ops, answer));
-        }
+    }
+    // No commit may have worked yet, and an expired copy has only its name.
+    if !ops.is_empty() && !state.stacks().contains_key(name) {
+        return Ok((ops, answer));
     }
     let stack = lookup::stack(state, name)?;
     let services: Vec<_> = state.services_of_stack(&stack.name).collect();

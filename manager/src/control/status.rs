@@ -31,7 +31,14 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
         let severities = Severities::of(&found);
         let own = lookup::services(&state).filter(|it| control.sees(it.spec.stack.as_deref()));
         let status = ClusterStatus {
+            // Copies have no findings.
             healths: own
+                .filter(|it| {
+                    it.spec
+                        .stack
+                        .as_ref()
+                        .is_none_or(|stack| state.record::<api::model::StackClone>(stack).is_none())
+                })
                 .map(|it| api::proto::Health::from(severities.health(it)).into())
                 .collect(),
             stale: control.stale,

@@ -72,7 +72,7 @@ fn clone(old: Option<&StackClone>, new: &StackClone) -> Option<Change> {
     } else {
         "copy"
     };
-    match old {
+    match old.filter(|old| old.id == new.id) {
         None => Some(("created", format!("{kind} of stack {}", new.source))),
         Some(old) => (old.step != new.step && new.step == CloneStep::Removing)
             .then(|| ("removed", new.failure.to_string())),

@@ -3,7 +3,8 @@
 use super::volumes::Volumes;
 use api::advice;
 use api::model::{
-    Finding, FindingKind, Severity, StackClone, SubjectKind, Timestamp, aside_origin, data_title,
+    Command, Finding, FindingKind, Severity, StackClone, SubjectKind, Timestamp, aside_origin,
+    data_title,
 };
 use api::state::State;
 use scheduler::volumes::backups::{Scheduled, scheduled};
@@ -24,7 +25,15 @@ pub(super) fn problem(volumes: &Volumes<'_>, copy: &Scheduled<'_>) -> Option<Fin
         data_title(name),
         last.failure.cause()
     );
-    let cure = last.failure.advice().and(advice!("once the cause is gone, a new backup repeats the rehearsal: {command}" => volume_backup(name)));
+    let prune = Command::repository_prune_damaged(&copy.policy.repository);
+    // A backup alone would use the damaged data again.
+    let cure = match last.failure.cures().iter().any(|cure| cure.command == prune.line()) {
+        true => {
+let both = prune.then(Command::volume_backup(name));
+advice!("remove the damaged snapshots and make a new one with {command}" => both)
+}
+        false => last.failure.advice().and(advice!("once the cause is gone, a new backup repeats the rehearsal: {command}" => volume_backup(name))),
+    };
     Some(
         volumes
             .subject(name)

@@ -64,8 +64,7 @@ pub fn rehearse(cluster: &mut Cluster<'_>) -> Result<()> {
     })?;
     cluster.insist(&line)?;
     Check::Snapshots.require(poll("the backup is proven", || {
-        let rows: serde_json::Value =
-            cluster.json(&format!("volume ls --format json -f name={name}"))?;
+        let rows: serde_json::Value = cluster.json(&format!("volume ls -f name={name}"))?;
         let copies = rows[0]["nodes"].as_array().into_iter().flatten();
         let proven_ms = copies
             .filter_map(|copy| copy["backup"]["rehearsal"]["proof"]["at"].as_i64())

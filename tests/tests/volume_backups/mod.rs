@@ -37,7 +37,7 @@ fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
 /// Returns a script that runs the first command in backticks that `status` prints with this beginning.
 fn cure(start: &str) -> String {
     format!(
-        "line=$(c status | grep -o 'clusterctl {start}[^`]*' | head -1); test -n \"$line\"; $line"
+        "line=$(c status | grep -o 'clusterctl {start}[^`]*' | head -1); test -n \"$line\"; eval \"$line\""
     )
 }
 

@@ -466,13 +466,19 @@ pub fn judge(before: &State, ops: &[Op], at: Timestamp) -> Result<(), Refusal> {
                     message!("service {service} can't use {part}, which belongs to the temporary copy {name}"; "use another name"),
                 ));
             }
-        } else if clone.step == CloneStep::Removing && after.stacks().contains_key(name) {
+        } else if clone.step == CloneStep::Expired
+            || clone.step == CloneStep::Removing && after.stacks().contains_key(name)
+        {
             return Err(super::busy(before, name, clone));
         } else if let Some(reason) = opening(&after, (name, clone), spec) {
-            return Err(Refusal::first(message!(
-                "stack {name} is a closed copy of {}, and with this change, service {service} {reason}", clone.source;
-                "to reach a port such as 80 from your machine: {command}" => port_forward(service)
-            )));
+            let cause = message!(
+                "stack {name} is a closed copy of {}, and with this change, service {service} {reason}",
+                clone.source
+            );
+            return Err(Refusal::first(cause.and(match spec.published().next() {
+                Some(_) => api::advice!("to reach a port such as 80 from your machine: {command}" => port_forward(service)),
+                None => api::advice!("change the copy with a deploy, which keeps it closed"),
+            })));
         }
     }
     Ok(())

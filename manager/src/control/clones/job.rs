@@ -21,6 +21,8 @@ use std::time::Duration;
 const LOOK_MS: u64 = 5_000;
 /// Time for which a failed copy keeps its record, so that its client reads the reason.
 const RESULT_TIME: Duration = Duration::from_secs(2);
+/// Time for which an expired copy keeps its name.
+const NAME_MS: u64 = 90 * 24 * 3_600_000;
 
 /// Work for the stack with this name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,6 +131,12 @@ pub(super) fn advance(state: &State, name: &str, now: Timestamp) -> Vec<Op> {
         return Vec::new();
     };
     let clone = stored.content;
+    if clone.step == CloneStep::Expired {
+        return Vec::from_iter(
+            (now.since_ms(clone.expires_at) > NAME_MS)
+                .then(|| Op::remove_record::<StackClone>(name)),
+        );
+    }
     let stop = |reason: Message, verdict: fn(Message) -> Verdict| {
         end(
             state,
@@ -147,7 +155,7 @@ pub(super) fn advance(state: &State, name: &str, now: Timestamp) -> Vec<Op> {
         return end(state, name, Message::default(), &[], now);
     }
     if clone.step != CloneStep::Filling {
-        return Vec::new();
+        return new_logins(state, name);
     }
     // The job of restores has stored a node's refusal.
     if !clone.failure.is_empty() {
@@ -185,6 +193,30 @@ pub(super) fn advance(state: &State, name: &str, now: Timestamp) -> Vec<Op> {
                 ..clone.clone()
             },
         )
+    }))
+}
+
+/// Returns the changes that give a copy's routes the newest version of their users, so that a revoked password opens none.
+fn new_logins(state: &State, name: &str) -> Vec<Op> {
+    let routed = state
+        .services_of_stack(name)
+        .filter(|service| !service.spec.routes.is_empty());
+    Vec::from_iter(routed.filter_map(|service| {
+        let mut spec = Box::new(service.spec.clone());
+        for users in spec
+            .routes
+            .iter_mut()
+            .flat_map(|route| &mut route.basic_auth)
+        {
+            users.payload = Some(state.payloads_named(&users.key()).next_back()?.id);
+        }
+        (spec.routes != service.spec.routes).then(|| Op::UpdateService {
+            id: service.id,
+            spec,
+            vips: service.vips.clone(),
+            at_revision: service.meta.revision,
+            update: None,
+        })
     }))
 }
 
@@ -227,13 +259,10 @@ fn end(
     verdicts: &[(String, Verdict)],
     now: Timestamp,
 ) -> Vec<Op> {
-    let Some(clone) = find(state, name).filter(|clone| clone.step != CloneStep::Removing) else {
+    let Some(clone) = find(state, name).filter(|clone| clone.step < CloneStep::Removing) else {
         return Vec::new();
     };
-    let (mut ops, observed) = (
-        stacks::removal(state, name).unwrap_or_default().0,
-        observe(state),
-    );
+    let mut ops = stacks::removal(state, name).unwrap_or_default().0;
     ops.retain(
         |op| !matches!(op, Op::PutRecord(record) if record.body.kind() == RecordKind::StackClone),
     );
@@ -245,6 +274,18 @@ fn end(
             ..clone.clone()
         },
     ));
+    ops.extend(results(state, clone, verdicts, now));
+    ops
+}
+
+/// Returns the changes that store the results of a rehearsal.
+pub(super) fn results(
+    state: &State,
+    clone: &StackClone,
+    verdicts: &[(String, Verdict)],
+    now: Timestamp,
+) -> Vec<Op> {
+    let (mut ops, observed) = (Vec::new(), observe(state));
     for copy in state
         .stacks()
         .get(clone.source.as_str())
@@ -351,9 +392,20 @@ async fn clear(leader: &Leader, name: &str, clone: &StackClone) -> Outcome {
                 ..ClusterVolume::default()
             })
         });
-        emptied
-            .chain([Op::remove_record::<StackClone>(name)])
-            .collect()
+        // Only a user's removal has no reason.
+        let last = match clone.is_used && !clone.failure.is_empty() {
+            true => state.put_record(
+                name,
+                StackClone {
+                    step: CloneStep::Expired,
+                    volumes: Vec::new(),
+                    route: None,
+                    ..clone.clone()
+                },
+            ),
+            false => Op::remove_record::<StackClone>(name),
+        };
+        emptied.chain([last]).collect()
     };
     Ok(leader.commit(forget).await?)
 }

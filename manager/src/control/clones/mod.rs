@@ -1,7 +1,7 @@
 //! Closed copies of stacks, for users and for the rehearsals of backups.
 //!
 //! ```text
-//! filling ─ all restores are done ─► running ─ it expires, or its rehearsal has a result ─► removing ─ no volume is left ─► gone
+//! filling ─ all restores are done ─► running ─ it expires, or its rehearsal has a result ─► removing ─ no volume is left ─► gone or expired
 //!    └─ a restore fails ────────────────┴─ `stack rm` ────────────────────────────────────────┘
 //! ```
 //!
@@ -26,10 +26,12 @@ use super::{Control, validate};
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
-    CloneStep, ClonedVolume, CopyId, Message, StackClone, StackSource, StackSpec, Timestamp,
+    CloneStep, ClonedVolume, CopyId, Message, RecordBody, StackClone, StackSource, StackSpec,
+    Timestamp,
 };
-use api::proto::CloneRow;
+use api::proto::{CloneRow, RemoveStackRequest};
 use api::state::{Op, State};
+use scheduler::volumes::rehearsals::Verdict;
 use std::collections::BTreeSet;
 
 fn find<'a>(state: &'a State, name: &str) -> Option<&'a StackClone> {
@@ -65,6 +67,11 @@ fn busy(state: &State, name: &str, clone: &StackClone) -> Refusal {
         (CloneStep::Removing, None) => {
             message!("the former copy {name} is being removed"; "try again once no container uses its volumes")
         }
+        (CloneStep::Expired, _) => message!(
+            "the copy {name} has expired, and this would make an open stack in its place";
+            "make a new copy with {command}," => stack_clone(&clone.source, name);
+            "or free the name with {command}" => stack_rm(name)
+        ),
         _ if clone.is_rehearsal() => {
             message!("stack {name} is a rehearsal, which the cluster runs by itself"; "use another name")
         }
@@ -80,7 +87,7 @@ fn busy(state: &State, name: &str, clone: &StackClone) -> Refusal {
 fn check_name(state: &State, name: &str) -> Result<(), Refusal> {
     let mut problems = Vec::new();
     validate::stack_name(name, &mut problems);
-    match find(state, name) {
+    match find(state, name).filter(|clone| clone.step != CloneStep::Expired) {
         _ if !problems.is_empty() => Err(Refusal::invalid(problems.join("\n"))),
         Some(clone) => Err(busy(state, name, clone)),
         None if state.stacks().contains_key(name)
@@ -151,10 +158,38 @@ pub(super) fn adopt(state: &State, stack: &StackSpec) -> Result<Option<Op>, Refu
     Ok((!added.is_empty()).then(|| state.put_record(&stack.name, clone)))
 }
 
+/// Completes a user's removal of a stack that is a copy, and returns a remark.
+pub(super) fn on_removal(
+    state: &State,
+    request: &RemoveStackRequest,
+    ops: &mut Vec<Op>,
+    now: Timestamp,
+) -> Option<Message> {
+    let Op::PutRecord(record) = ops.last_mut()? else {
+        return None;
+    };
+    let RecordBody::StackClone(clone) = &mut record.body else {
+        return None;
+    };
+    clone.is_used &= !request.is_unused_copy;
+    let (has_bin, verdicts) = (
+        clone.is_used && !clone.volumes.is_empty(),
+        job::for_all(
+            clone,
+            &Verdict::Skipped("a user has removed its copy".into()),
+        ),
+    );
+    let results = job::results(state, clone, &verdicts, now);
+    ops.extend(results);
+    has_bin.then(|| message!("The volumes of the copy {} go to the bin", request.stack; "see {command}" => volume_ls_bin()))
+}
+
 /// Returns the copies that a caller may see, with the progress of their data.
 pub(super) fn rows(control: &Control, state: &State) -> Vec<CloneRow> {
     let visible = state.records::<StackClone>().filter(|stored| {
-        control.sees(Some(stored.name)) && control.sees(Some(&stored.content.source))
+        stored.content.step != CloneStep::Expired
+            && control.sees(Some(stored.name))
+            && control.sees(Some(&stored.content.source))
     });
     Vec::from_iter(visible.map(|stored| {
         let restore = stored

@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Time after which a rehearsal is given up.
 pub const LIFETIME_HOURS: u64 = 12;
+/// A smaller backup may be a stray file beside a database that has its data elsewhere.
+const BYTES_MIN: u64 = 1_000;
 
 /// Results by the name of the volume.
 type Verdicts = BTreeMap<String, Verdict>;
@@ -111,24 +113,34 @@ async fn prepare(
             .iter()
             .map(|volume| volume.source.clone()),
     );
-    for name in draft
-        .clone
-        .rehearsed
-        .extract_if(.., |name| !sources.contains(name))
-    {
+    for name in std::mem::take(&mut draft.clone.rehearsed) {
+        let is_mounted = sources.contains(&name);
+        // Readers alone would prove nothing.
         let mut users = file
             .services
             .values()
-            .filter(|service| data_names(&service.spec).any(|own| own == name));
-        let reason = users.find_map(|user| {
-            Some(format!(
-                "service {} {}, so its copy would not be harmless",
-                user.spec.name,
-                draft.closed.refused.get(short(stack, &user.spec.name))?
+            .map(|service| &service.spec)
+            .filter(|spec| {
+                data_names(spec).any(|own| own == name)
+                    && (!is_mounted || rehearsals::writer([*spec], &name, "").is_some())
+            });
+        let reason = match users.find_map(|user| {
+            Some((
+                &user.name,
+                draft.closed.refused.get(short(stack, &user.name))?,
             ))
-        });
-        let reason = reason
-            .unwrap_or_else(|| format!("stack {stack} has no service that mounts it, except jobs"));
+        }) {
+            Some((user, reason)) => {
+                format!("service {user} {reason}, so its copy would not be harmless")
+            }
+            None if !is_mounted => {
+                format!("stack {stack} has no service that mounts it, except jobs")
+            }
+            None => {
+                draft.clone.rehearsed.push(name);
+                continue;
+            }
+        };
         verdicts.insert(
             name,
             Verdict::Skipped(
@@ -282,6 +294,10 @@ pub(super) fn flaw(
     Some(
         if *bytes == Some(0) || ranking.doubt == Some(Doubt::Empty) {
             message!("its last backup is empty"; "make sure that its service writes to the path at which the volume is mounted")
+        } else if let Some(few) =
+            bytes.filter(|bytes| *bytes < BYTES_MIN && copy.policy.options.check.is_empty())
+        {
+            message!("its last backup has only {few} bytes"; "make sure that its service writes to the volume, or add check to its x-backup")
         } else if let Some(doubt) = doubt {
             message!("{}", doubt.text("it"); "compare the sizes in {command}" => volume_snapshots(Some(name)))
         } else if let Some(lost) = lost {

@@ -15,7 +15,7 @@ use api::text::{few, format_timestamp};
 use api::{convert, message, warning};
 use scheduler::releases::restore_point::running_at;
 use scheduler::volumes::backups::current_copies;
-use scheduler::volumes::observe;
+use scheduler::volumes::{observe, policies};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -289,6 +289,17 @@ fn origin(
             true => api::advice!("copy a backup with --at and a time from {command}" => volume_snapshots(Some(name))),
             false => api::advice!("leave its services out with --without"),
         })));
+    }
+    if able_node(state, home.node)?.spec.availability != Availability::Active {
+        return Err(Refusal::first(
+            message!("{title} is on node {node}, which is paused or drained and would not run the copy"; "run {command}" => node_activate(node)),
+        ));
+    }
+    let options = policies(state)
+        .remove(name)
+        .and_then(|policy| Some(&policy.backup.as_ref()?.options));
+    if at.is_none() && options.is_some_and(|options| options.stop || !options.before.is_empty()) {
+        notes.push(warning!("{title} is copied as after a power loss, without stop and before of its x-backup"; "to copy its last backup instead, add --at 1s"));
     }
     notes.extend(at.map(|_| warning!("{title} has no backup of that time that can be restored, so the copy gets its present files")));
     notes.extend((copies.len() > 1).then(|| {

@@ -71,6 +71,8 @@ fn a_copy_has_the_data_stays_closed_and_leaves_its_source_alone() {
             "echo \"<$({ c stack ls -q; c volume ls -q; } | xargs)>\"",
             "<s pages>",
         )?;
+        node.prints_soon("c deploy trial 2>&1 || true", "the copy trial has expired")?;
+        node.ok("c stack clone s trial")?;
         node.prints(
             "c exec s_web cat /data/migrations /data/index.html /cache/file | xargs",
             "1 real warm",

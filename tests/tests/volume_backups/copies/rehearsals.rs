@@ -58,7 +58,6 @@ fn a_failed_check_a_stale_backup_and_a_damaged_one_are_faults() {
         node.ok("echo rot | dd of=$(ls -S backups/data/*/* | head -1) bs=1 seek=1000 conv=notrunc; c volume backup s_data")?;
         has_fault(node, "can't be restored")?;
         node.ok(&cure("repository prune"))?;
-        node.ok(&cure("volume backup"))?;
         node.prints_soon("c volume ls", "restored in")?;
         deploy(node, &format!("{often}, before: 'false'"))?;
         has_fault(node, "is stale: repository offsite has nothing after")
@@ -112,5 +111,21 @@ volumes:
             "a failed load has restarted the database"
         );
         Ok(())
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_first_backup_outlasts_its_own_stop_and_a_removed_rehearsal_is_reported() {
+    in_lab(1, |[node, _]| {
+        node.ok(&format!("{} offsite /srv/backups", create(node)?))?;
+        deploy(
+            node,
+            &format!("{BACKUP}, stop: true, before: 'seq 999 >>/data/file', after: sleep 3"),
+        )?;
+        node.prints_soon("c stack ls", "(rehearsal)")?;
+        node.ok("c stack rm $(c stack ls -q | grep rehearsal)")?;
+        node.prints("c exec s_db wc -l /data/file", "999 /data")?;
+        node.prints_soon("c status || true", "a user has removed its copy")
     });
 }

@@ -6,7 +6,7 @@ use super::link::{Link, Reporter};
 use super::{dump, invalid};
 use crate::container::{self, BindMount};
 use crate::node_context::NodeContext;
-use crate::supervisor::{HealthProbe, expand_templates, secret_mounts};
+use crate::supervisor::{HealthProbe, data_stamp, expand_templates, secret_mounts};
 use crate::volumes::instant::{Hook, shown};
 use api::model::{BackupOptions, Mount, Payload, Task, TaskTemplate};
 use api::proto::DumpLoader;
@@ -30,6 +30,8 @@ const GUESS_BOUND: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(250);
 /// Size below which a dump is searched for tables.
 const SMALL_BYTES: usize = 256 << 10;
+/// Size below which files are those of an empty program, such as Redis.
+const EMPTY_BYTES: u64 = 1_000;
 
 /// Fills `folder` from the dump of a volume in a snapshot.
 pub(super) async fn run(
@@ -106,6 +108,9 @@ pub(super) async fn run(
         is_writer: true,
         folders: Vec::new(),
     };
+    let files = || rpc::blocking(|| data_stamp::list(&[folder.into()], GUESS_BOUND, |_, _| {}));
+    let bytes = || Some(files()?.values().map(|(bytes, _)| bytes).sum::<u64>());
+    let mut empty = None;
     let load = async {
         let bound = if image.config.exposed_ports.is_empty() {
             GUESS_BOUND
@@ -113,6 +118,7 @@ pub(super) async fn run(
             PROGRAM_BOUND
         };
         wait_until_ready(node, (&program, &netns), probe, bound).await;
+        empty = files();
         pipe(
             node,
             &program,
@@ -138,7 +144,7 @@ pub(super) async fn run(
     }
     reporter.show("stopping the loaded database");
     // A program without a port is no server, and may ignore its stop signal.
-    let is_server = listens(&netns);
+    let (is_server, loaded_bytes) = (listens(&netns), bytes());
     let end = node
         .runtime
         .stop(
@@ -155,6 +161,20 @@ pub(super) async fn run(
     if end.oom_killed || is_server && end.code == 137 {
         return Err(refused(format!(
             "the program of service {} was killed before it had saved the loaded data",
+            task.service_name
+        )));
+    }
+    if empty.is_some() && files() == empty {
+        return Err(refused(
+            "load in x-backup has changed no file of the volume",
+        ));
+    }
+    if bytes()
+        .zip(loaded_bytes)
+        .is_some_and(|(left, loaded)| left < loaded.min(EMPTY_BYTES))
+    {
+        return Err(refused(format!(
+            "the program of service {} has overwritten the loaded files at its end, so load in x-backup has to pass the dump to that program",
             task.service_name
         )));
     }

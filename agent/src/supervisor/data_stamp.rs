@@ -118,7 +118,7 @@ fn compare(dir: &TaskDir, revision: Revision) -> Option<()> {
 }
 
 /// Passes each file to `visit` with its key. Returns `None` after an error, or after `time_max`.
-fn list(
+pub(crate) fn list(
     sources: &[PathBuf],
     time_max: Duration,
     mut visit: impl FnMut(u64, &fs::Metadata),

@@ -11,7 +11,7 @@ mod assigned_task;
 mod awaited_routes;
 mod cleanup;
 mod container_end;
-mod data_stamp;
+pub(crate) mod data_stamp;
 mod driver;
 mod health;
 mod link_addr;

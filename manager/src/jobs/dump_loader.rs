@@ -45,6 +45,21 @@ pub(super) fn describe<'a>(
         ),
     };
     let (spec, slot, mount) = found.ok_or_else(|| Refusal::first(message!("no service writes to {title}, so none can load its dump"; "deploy that service first")))?;
+    let mut mounts = state
+        .services()
+        .values()
+        .flat_map(|service| &service.spec.template.container.mounts);
+    if mount.options.subpath.is_some()
+        && mounts.any(|other| {
+            other.source == mount.source
+                && other.options.subpath != mount.options.subpath
+                && !other.read_only
+        })
+    {
+        return Err(Refusal::first(
+            message!("{title} is mounted with several subpaths, and load would fill only one"; "read the dump with {command}" => volume_dump(None, api::model::short_snapshot(&restore.snapshot), &restore.source)),
+        ));
+    }
     let mut template = spec.template.clone();
     template
         .payloads

@@ -489,7 +489,28 @@ impl Point<'_> {
         let (_, copy) = copies
             .find(|(copy, _)| *copy == self.data.copy)
             .ok_or_else(|| Refusal::first("no node has its data"))?;
-        let all = [&state, present].map(|it| Some(policies(it).get(name)?.backup.clone()?.options));
+        // Commands for another path don't fit the tasks that still run.
+        let target = |specs: Vec<_>| {
+            Some(
+                scheduler::volumes::rehearsals::writer(specs, name, "")?
+                    .2
+                    .target
+                    .clone(),
+            )
+        };
+        let is_moved = target(release.services.iter().collect())
+            != target(
+                present
+                    .services_of_stack(&release.stack)
+                    .map(|service| &service.spec)
+                    .collect(),
+            );
+        let all = if is_moved {
+            [present, &state]
+        } else {
+            [&state, present]
+        };
+        let all = all.map(|it| Some(policies(it).get(name)?.backup.clone()?.options));
         let mut all = all.into_iter().flatten();
         let usable =
             all.find(|it| it.service.is_empty() || state.service_by_name(&it.service).is_some());

@@ -116,6 +116,23 @@ volumes:
 
 #[test]
 #[ignore = "long: make test-long"]
+fn a_load_whose_data_is_not_in_the_volume_restores_nothing() {
+    in_lab(1, |[node]| {
+        node.ok(&format!("{} offsite /srv/backups", create(node)?))?;
+        for (at_end, file, reason) in [
+            ("true", "/elsewhere", "changed no file"),
+            ("echo >/data/file", "/data/file", "overwritten"),
+        ] {
+            node.deploy(&format!("services: {{db: {{<<: *idle, command: [sh, -c, 'trap \"{at_end}\" TERM; httpd -f & wait'], volumes: ['data:/data']}}}}
+volumes: {{data: {{x-backup: {{to: offsite, schedule: '@yearly', dump: seq 999, load: 'cat >{file}'}}}}}}"))?;
+            node.fails("c volume backup s_data; c volume restore s_data", reason)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
 fn a_first_backup_outlasts_its_own_stop_and_a_removed_rehearsal_is_reported() {
     in_lab(1, |[node, _]| {
         node.ok(&format!("{} offsite /srv/backups", create(node)?))?;

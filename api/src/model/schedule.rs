@@ -29,7 +29,7 @@ pub struct Schedule {
 pub enum ScheduleError {
     /// The expression can't be read.
     #[error(
-        "{cron:?} is no schedule ({reason}); give minute, hour, day, month and weekday, as in \"0 3 * * *\""
+        "{cron:?} is no schedule ({reason}); give minute, hour, day, month and weekday, as in \"0 3 * * *\", or a name such as \"@weekly\""
     )]
     Syntax {
         /// The expression.

@@ -68,6 +68,9 @@ pub(super) fn bases(
         Some(id) => {
             message!("{title} has no snapshot {id:?} with an archived log"; "see {command}" => volume_snapshots(Some(name)))
         }
+        None if all.is_empty() && !state.volumes().contains_key(name.as_str()) => {
+            message!("there is no {title}, and no snapshot of one"; "see the names in {command}" => volume_snapshots(None))
+        }
         None => message!(
             "{title} has no archived log, which needs point_in_time in x-backup and a first backup";
             "choose a --snapshot from {command}" => volume_snapshots(Some(name))

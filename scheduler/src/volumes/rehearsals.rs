@@ -152,6 +152,13 @@ pub fn note(
                 // Only a success ends a fault.
                 if !last.is_fault {
                     last.failure = reason.printable(1_000);
+                } else if last.skipped == 1 {
+                    last.failure = reason
+                        .after(format_args!(
+                            "{}. A later one could not run: ",
+                            last.failure.cause()
+                        ))
+                        .printable(1_000);
                 }
             }
         }

@@ -12,6 +12,8 @@ use api::template::{depends_on_node, is_template};
 use scheduler::volumes::{Data, SlotRef, plugin_of};
 use std::collections::BTreeMap;
 
+/// Begins the short name of the volume that stands for a data folder.
+pub const FOLDER_PREFIX: &str = "folder-";
 /// Files of a node that a copy may read.
 const TIME_ZONES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 
@@ -217,7 +219,7 @@ impl Closer<'_> {
                 .trim_start_matches("./")
                 .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
             (mount.source, mount.options) = (
-                MountSource::Volume(format!("folder-{name}")),
+                MountSource::Volume(format!("{FOLDER_PREFIX}{name}")),
                 MountOptions {
                     no_copy: true,
                     ..MountOptions::default()

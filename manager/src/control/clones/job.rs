@@ -84,7 +84,7 @@ impl Work for Job {
     fn matters(event: &Event, is_used: bool) -> bool {
         matches!(event, Event::Record(key, ..) if key.kind == RecordKind::StackClone)
             || crate::jobs::brings_policies(event)
-            || is_used && matches!(event, Event::Volume(..))
+            || is_used && matches!(event, Event::Volume(..) | Event::Payload(..))
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {

@@ -130,6 +130,17 @@ pub(super) fn admit(
     let remark = message!(
         "Stack {name} is a closed copy of {source} until {end}: it gets no way out, ports, schedules or backups, and no other host name."
     );
+    let mut volumes = closed.stack.volumes.keys();
+    let new_folder = volumes.find(|volume| {
+        close::short(name, volume).starts_with(close::FOLDER_PREFIX) && !clone.has_volume(volume)
+    });
+    let remark = remark.and(
+        new_folder
+            .map(|volume| {
+                message!("In a copy, a new data folder starts empty, as volume {volume}.")
+            })
+            .unwrap_or_default(),
+    );
     Ok((closed.stack, Some(remark)))
 }
 

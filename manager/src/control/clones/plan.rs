@@ -59,11 +59,9 @@ pub fn as_file(state: &State, stack: &str, release: Option<&Release>) -> StackSp
     {
         let networks = std::mem::take(&mut spec.template.networks).into_iter();
         let networks = networks
-            .filter_map(|on| {
-                Some((
-                    state.networks().get(&on.network)?.spec.name.clone(),
-                    on.aliases,
-                ))
+            .map(|on| match state.networks().get(&on.network) {
+                Some(network) => (network.spec.name.clone(), on.aliases),
+                None => (format!("former-{:.6}", on.network.to_string()), on.aliases),
             })
             .collect();
         let files = std::mem::take(&mut spec.template.payloads);

@@ -44,6 +44,14 @@ pub async fn create(
                 .unzip(),
             None => (None, None),
         };
+        let number_at = |at| running_at(&state, &request.source, at).map(|release| release.number);
+        if let Some(number) = saved
+            .as_ref()
+            .and_then(|data| number_at(data.taken_at))
+            .filter(|number| Some(*number) != number_at(draft.clone.data_at))
+        {
+            notes.push(warning!("the backup of {} is from release {number}, and a copy runs no migration", data_title(name); "deploy onto the copy to run it"));
+        }
         if let Some(origin) = origin(&state, name, (request.at, saved), &mut notes)? {
             *sizes.entry(origin.node).or_default() += bytes.unwrap_or(0);
             origins.push(origin);
@@ -242,12 +250,10 @@ fn origin(
         .min_by_key(|(name, _)| name)
         .map(|(_, copy)| *copy);
     if let Some(data) = saved {
-        notes.extend((!data.replays).then(|| {
-            message!(
-                "The copy of {title} has its backup of {}.",
-                format_timestamp(data.taken_at.0)
-            )
-        }));
+        notes.push(message!(
+            "The copy of {title} has its data of {}.",
+            format_timestamp(data.taken_at.0)
+        ));
         let able = state
             .nodes()
             .keys()

@@ -81,13 +81,20 @@ pub(crate) fn is_abandoned(state: &State, restore: &VolumeRestore) -> bool {
     !restore.stack.is_empty() && !newest(state, &restore.stack).is_some_and(needs)
 }
 
+/// Returns true while the service belongs to a copy that is still getting its data.
+pub(super) fn awaits_copy(state: &State, service: &Service) -> bool {
+    let clone = service
+        .spec
+        .stack
+        .as_ref()
+        .and_then(|stack| state.record::<StackClone>(stack));
+    clone.is_some_and(|stored| stored.content.step == CloneStep::Filling)
+}
+
 /// Returns the reason why a service may have no task now. After a failure, that holds only if some data has been replaced.
 pub(crate) fn wait_message(state: &State, service: &Service) -> Option<Message> {
     let stack = service.spec.stack.as_deref()?;
-    if state
-        .record::<StackClone>(stack)
-        .is_some_and(|stored| stored.content.step == CloneStep::Filling)
-    {
+    if awaits_copy(state, service) {
         return Some(Reason::AwaitsData.with(" data of the copy"));
     }
     let release = newest(state, stack)?;

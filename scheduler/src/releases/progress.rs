@@ -229,6 +229,7 @@ impl Judge<'_> {
                 );
                 at_stage(Stage::Troubled, FailureCause::NoNode, text)
             }
+            None if super::data_switch::awaits_copy(state, service) => plain(Stage::Waiting),
             None if has_no_node(newest) => says(Stage::Troubled, FailureCause::NoNode),
             None if own.first().is_none_or(|it| it.id != newest.id) => plain(Stage::Waiting),
             None if is_failure(newest) => self.failure(Stage::Troubled, newest),

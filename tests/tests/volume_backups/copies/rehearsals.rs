@@ -123,7 +123,7 @@ fn a_load_whose_data_is_not_in_the_volume_restores_nothing() {
             ("true", "/elsewhere", "changed no file"),
             ("echo >/data/file", "/data/file", "overwritten"),
         ] {
-            node.deploy(&format!("services: {{db: {{<<: *idle, command: [sh, -c, 'trap \"{at_end}\" TERM; httpd -f & wait'], volumes: ['data:/data']}}}}
+            node.deploy(&format!("services: {{db: {{<<: *idle, stop_signal: SIGTERM, command: [sh, -c, 'trap \"{at_end}\" TERM; httpd -f & wait'], volumes: ['data:/data']}}}}
 volumes: {{data: {{x-backup: {{to: offsite, schedule: '@yearly', dump: seq 999, load: 'cat >{file}'}}}}}}"))?;
             node.fails("c volume backup s_data; c volume restore s_data", reason)?;
         }
@@ -144,5 +144,18 @@ fn a_first_backup_outlasts_its_own_stop_and_a_removed_rehearsal_is_reported() {
         node.ok("c stack rm $(c stack ls -q | grep rehearsal)")?;
         node.prints("c exec s_db wc -l /data/file", "999 /data")?;
         node.prints_soon("c status || true", "a user has removed its copy")
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_restore_may_take_longer_than_a_release_waits_for_a_node() {
+    in_lab(1, |[node, _]| {
+        node.ok(&format!("{} offsite /srv/backups", create(node)?))?;
+        deploy(
+            node,
+            &format!("{BACKUP}, dump: seq 999, load: 'sleep 20; cat >/data/file'"),
+        )?;
+        node.prints_soon("c volume ls", "restored in")
     });
 }

@@ -164,21 +164,17 @@ pub(super) async fn run(
             task.service_name
         )));
     }
-    if empty.is_some() && files() == empty {
-        return Err(refused(
-            "load in x-backup has changed no file of the volume",
-        ));
-    }
-    if bytes()
-        .zip(loaded_bytes)
-        .is_some_and(|(left, loaded)| left < loaded.min(EMPTY_BYTES))
-    {
-        return Err(refused(format!(
-            "the program of service {} has overwritten the loaded files at its end, so load in x-backup has to pass the dump to that program",
-            task.service_name
-        )));
-    }
-    Ok(())
+    // Zeros are the padding of an archive.
+    let dump_bytes = start.iter().filter(|byte| **byte != 0).count() as u64;
+    let reason = match bytes().filter(|left| *left < EMPTY_BYTES) {
+        _ if empty.is_some() && files() == empty => "has changed no file of the volume",
+        Some(left) if Some(2 * left) < loaded_bytes => {
+            "has to pass the dump to the program, which has overwritten its files at its end"
+        }
+        Some(_) if dump_bytes > 10 * EMPTY_BYTES => "has left almost nothing in the volume",
+        _ => return Ok(()),
+    };
+    Err(refused(format!("load in x-backup {reason}")))
 }
 
 /// Returns true if other containers could connect. The official images first run a temporary server that admits only local clients.

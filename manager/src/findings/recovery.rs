@@ -128,6 +128,11 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
             .volumes
             .values()
             .filter(|it| plugin_of(state, &it.name).is_none())
+            .filter(|it| {
+                !state
+                    .records::<api::model::StackClone>()
+                    .any(|clone| clone.content.is_rehearsal() && clone.content.has_volume(&it.name))
+            })
         {
             let mut own = current_copies(&observed, volume).into_iter().map(|it| it.1);
             let Some(on) = own.find(|on| on.node.to_string() == found.object.id) else {

@@ -48,6 +48,7 @@ pub(super) fn describe<'a>(
     let mut mounts = state
         .services()
         .values()
+        .filter(|service| !service.spec.job)
         .flat_map(|service| &service.spec.template.container.mounts);
     if mount.options.subpath.is_some()
         && mounts.any(|other| {

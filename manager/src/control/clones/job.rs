@@ -100,7 +100,13 @@ impl Work for Job {
                 )
                 .await;
                 Ok(leader
-                    .commit(|state, now| end(state, name, Message::default(), &verdicts, now))
+                    .commit(|state, now| match advance(state, name, now) {
+                        ops if ops.is_empty() => {
+                            end(state, name, Message::default(), &verdicts, now)
+                        }
+                        // A drain may have killed the check.
+                        interrupted => interrupted,
+                    })
                     .await?)
             }
             Self::Clear(name) => {
@@ -152,7 +158,19 @@ pub(super) fn advance(state: &State, name: &str, now: Timestamp) -> Vec<Op> {
     if !state.stacks().contains_key(name)
         || clone.is_rehearsal() && !state.stacks().contains_key(clone.source.as_str())
     {
-        return end(state, name, Message::default(), &[], now);
+        // If the source returns, its rehearsal is still due.
+        let reopened = clone.rehearsed.iter().filter_map(|name| {
+            let mut volume = ClusterVolume::clone(state.volumes().get(name.as_str())?);
+            volume
+                .backups
+                .iter_mut()
+                .flat_map(|record| &mut record.rehearsal)
+                .for_each(|last| last.tried_at = None);
+            Some(put(volume))
+        });
+        return reopened
+            .chain(end(state, name, Message::default(), &[], now))
+            .collect();
     }
     if clone.step != CloneStep::Filling {
         return new_logins(state, name);

@@ -73,7 +73,7 @@ pub fn begin(
         ));
     }
     if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump) {
-        notes.push(message!("The new database has only what the dump and its service's variables create, so it may lack other users and databases."));
+        notes.push(message!("the new database has only what the dump and its service's variables create, so it may lack other users and databases"));
     }
     let sources = planner.sources(snapshot, &mut notes);
     start(&planner, (snapshot, from), &sources, notes, ids)

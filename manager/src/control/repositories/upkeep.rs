@@ -79,7 +79,13 @@ pub(super) fn after_prune(
     let volumes = state.volumes().values().filter_map(|old| {
         let mut volume = (**old).clone();
         for record in &mut volume.backups {
-            (record.last).take_if(|last| removed.contains(&last.snapshot));
+            if record
+                .last
+                .take_if(|last| removed.contains(&last.snapshot))
+                .is_some()
+            {
+                record.rehearsal.take_if(|last| last.failure.is_empty());
+            }
             if let Some(last) = &mut record.last
                 && last.repository == request.name
                 && (request.damaged || !removed.is_empty())

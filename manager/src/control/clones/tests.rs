@@ -27,7 +27,7 @@ fn with_shop() -> State {
 fn clone(state: &mut State, name: &str, without: &[&str]) -> Result<(), String> {
     let without = without.iter().map(ToString::to_string).collect();
     let request = CloneStackRequest {
-        id: vec![7; 16],
+        id: vec![7; 16].into(),
         source: "shop".into(),
         name: name.into(),
         lifetime_ms: 60_000,

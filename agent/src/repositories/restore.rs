@@ -137,7 +137,7 @@ async fn copy_present(
         copies.iter().all(|copy| list.restores.contains(&copy.id))
     })
     .await?;
-    // Those of an interrupted attempt show another instant.
+    // Discard the files of an interrupted attempt, so that all volumes are from the same moment.
     rpc::blocking(|| {
         copies
             .iter()

@@ -14,7 +14,7 @@ use api::model::{
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, Op, State, Stored};
 use api::text::printable;
-use scheduler::volumes::{archives, observe, policies, put, restores};
+use scheduler::volumes::{archives, observe, put, rehearsals::backup_options, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
@@ -224,15 +224,9 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
     };
     let state = leader.read_own(State::clone);
     let clone = clone_of(&state, &restore);
-    let pauses = copies.iter().filter_map(|copy| {
-        Some(
-            &policies(&state)
-                .remove(&copy.source)?
-                .backup
-                .as_ref()?
-                .options,
-        )
-    });
+    let pauses = copies
+        .iter()
+        .filter_map(|copy| backup_options(&state, &copy.source));
     let max_pause_ms = pauses
         .filter(|options| !options.stop)
         .filter_map(|options| options.max_pause_ms)

@@ -166,11 +166,16 @@ pub fn note(
     changed.map(put)
 }
 
+/// Returns the options of a volume's backups.
+#[must_use]
+pub fn backup_options<'a>(state: &'a State, name: &str) -> Option<&'a BackupOptions> {
+    Some(&policies(state).remove(name)?.backup.as_ref()?.options)
+}
+
 /// Returns the options of a volume's backups if they have a command that loads a dump.
 #[must_use]
 pub fn load_options<'a>(state: &'a State, name: &str) -> Option<&'a BackupOptions> {
-    Some(&policies(state).remove(name)?.backup.as_ref()?.options)
-        .filter(|options| !options.load.is_empty())
+    backup_options(state, name).filter(|options| !options.load.is_empty())
 }
 
 /// Returns the service, slot and mount that write a volume. `preferred` is the full name of a service.

@@ -15,7 +15,7 @@ use api::text::{few, format_timestamp};
 use api::{convert, message, warning};
 use scheduler::releases::restore_point::running_at;
 use scheduler::volumes::backups::current_copies;
-use scheduler::volumes::{observe, policies};
+use scheduler::volumes::{observe, rehearsals::backup_options};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -301,9 +301,7 @@ fn origin(
             message!("{title} is on node {node}, which is paused or drained and would not run the copy"; "run {command}" => node_activate(node)),
         ));
     }
-    let options = policies(state)
-        .remove(name)
-        .and_then(|policy| Some(&policy.backup.as_ref()?.options));
+    let options = backup_options(state, name);
     if at.is_none() && options.is_some_and(|options| options.stop || !options.before.is_empty()) {
         notes.push(warning!("{title} is copied as after a power loss, without stop and before of its x-backup"; "to copy its last backup instead, add --at 1s"));
     }

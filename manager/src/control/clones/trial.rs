@@ -17,8 +17,8 @@ use api::state::State;
 use api::text::{end_of, few, inert};
 use futures_util::{StreamExt, stream};
 use scheduler::releases::{progress, restore_point::running_at};
-use scheduler::volumes::rehearsals::{Verdict, writer};
-use scheduler::volumes::{SlotRef, policies};
+use scheduler::volumes::SlotRef;
+use scheduler::volumes::rehearsals::{Verdict, backup_options, writer};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -48,9 +48,7 @@ pub async fn run(leader: &Leader, name: &str, clone: &StackClone) -> Vec<(String
         .unwrap_or_default();
     let mut verdicts = Vec::new();
     for source in &clone.rehearsed {
-        let options = policies(&state)
-            .remove(source)
-            .and_then(|policy| Some(&policy.backup.as_ref()?.options));
+        let options = backup_options(&state, source);
         let (start, mut result) = (Instant::now(), Ok(()));
         while let Some(options) =
             options.filter(|options| !options.check.is_empty() && start.elapsed() < CHECK_PATIENCE)

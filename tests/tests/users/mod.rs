@@ -14,7 +14,7 @@ use rpc::auth::Principal;
 use std::time::Duration;
 use tonic::Code;
 
-const LIMIT: Duration = Duration::from_secs(300);
+const LIMIT: Duration = Duration::from_secs(240);
 /// Value of `$PLANTED`, which only admins may see.
 const PLANTED: &str = "canary-quoh4eiv";
 /// Deployed as the stacks `shop` and `zebra`. `stuck` causes a finding.
@@ -307,13 +307,11 @@ async fn guesses(node: Node<'_>) -> Result<()> {
 
 async fn scenario(lab: &Lab) -> Result<()> {
     let node = lab.node(2);
-    prepare(lab.node(1))?;
     let admin = Caller::log_in(node, "ada").await?;
     let operator = Caller::log_in(node, "olga").await?;
     roles(node, &admin, &operator).await?;
     actors(node, &admin).await?;
     ends_of_access(node, &operator).await?;
-    sweep::every_call_and_page(node).await?;
     guesses(node).await?;
     lab.node(1).stop()?;
     ensure!(
@@ -323,10 +321,34 @@ async fn scenario(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
+fn run(managers: usize, scenario: impl AsyncFnOnce(&Lab) -> Result<()>) {
+    let lab = Lab::builder()
+        .nodes(managers)
+        .managers(managers)
+        .up()
+        .expect("a lab");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    lab.passes(runtime.block_on(async {
+        prepare(lab.node(1))?;
+        tokio::time::timeout(LIMIT, scenario(&lab)).await?
+    }));
+}
+
 #[test]
 fn each_role_gets_only_its_part_and_access_ends_at_once() {
-    let lab = Lab::builder().nodes(3).managers(3).up().expect("a lab");
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let ended = runtime.block_on(async { tokio::time::timeout(LIMIT, scenario(&lab)).await? });
-    lab.passes(ended);
+    run(3, scenario);
+}
+
+#[test]
+fn no_call_or_page_shows_a_value_to_a_viewer() {
+    run(2, async |lab| {
+        sweep::every_call_and_page(lab.node(2), "vic").await
+    });
+}
+
+#[test]
+fn no_call_or_page_shows_another_stack_to_a_limited_user() {
+    run(2, async |lab| {
+        sweep::every_call_and_page(lab.node(2), "lim").await
+    });
 }

@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut};
 use cluster_tests::blackbox::calls::channel;
 use cluster_tests::{Node, wait_for};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// Own objects, those of the other stack, and names near them, whose errors could have a hint.
@@ -77,7 +78,7 @@ fn methods() -> Vec<&'static str> {
 
 /// Returns the reply or the error of a call that has `name` in one of its fields, and whether the call was admitted.
 async fn call(
-    node: Node<'_>,
+    channel: &Channel,
     caller: &Caller,
     method: &str,
     (field, name): (u32, &str),
@@ -86,7 +87,7 @@ async fn call(
     if !name.is_empty() {
         prost::encoding::string::encode(field, &name.to_owned(), &mut request);
     }
-    let mut client = tonic::client::Grpc::new(channel(node.socket()?));
+    let mut client = tonic::client::Grpc::new(channel.clone());
     client.ready().await?;
     let path = format!("/clusterd.v1.Control/{method}").parse()?;
     let reply = client.server_streaming(caller.signed(request), path, Raw);
@@ -120,30 +121,29 @@ fn check(text: &str, asked: &str, is_limited: bool, what: &str) -> Result<()> {
     Ok(())
 }
 
-pub async fn every_call_and_page(node: Node<'_>) -> Result<()> {
+pub async fn every_call_and_page(node: Node<'_>, name: &str) -> Result<()> {
     user(node, "add lim --role operator --stack shop")?;
     sh(
         node,
         "clusterctl cluster update --dashboard https://dash.test",
     )?;
-    for (name, is_limited) in [("vic", false), ("lim", true)] {
-        pages(node, name, is_limited)?;
-        let (caller, mut admitted) = (Caller::log_in(node, name).await?, 0);
-        for method in methods() {
-            if !call(node, &caller, method, (1, "")).await?.1 {
-                continue;
-            }
-            admitted += 1;
-            for (field, asked) in (1..=3).flat_map(|field| NAMES.map(|it| (field, it))) {
-                let (text, _) = call(node, &caller, method, (field, asked)).await?;
-                check(&text, asked, is_limited, &format!("{name}: {method}"))?;
-            }
+    let (channel, is_limited) = (channel(node.socket()?), name == "lim");
+    pages(node, name, is_limited)?;
+    let (caller, mut admitted) = (Caller::log_in(node, name).await?, 0);
+    for method in methods() {
+        if !call(&channel, &caller, method, (1, "")).await?.1 {
+            continue;
         }
-        ensure!(admitted >= 17, "{name} could make only {admitted} calls");
+        admitted += 1;
+        for (field, asked) in (1..=3).flat_map(|field| NAMES.map(|it| (field, it))) {
+            let (text, _) = call(&channel, &caller, method, (field, asked)).await?;
+            check(&text, asked, is_limited, &format!("{name}: {method}"))?;
+        }
     }
+    ensure!(admitted >= 17, "{name} could make only {admitted} calls");
     // The search finds what an admin gets.
     let (text, _) = call(
-        node,
+        &channel,
         &Caller::log_in(node, "ada").await?,
         "ListTasks",
         (1, ""),

@@ -46,7 +46,11 @@ pub(crate) fn kill_processes(dir: &ContainerDir, timeout: Duration) -> Result<()
     loop {
         // Decided before the search, which takes long on a busy machine.
         let is_late = first_kill.is_some_and(|at| at.elapsed() > timeout);
-        let left = with_argument(&original_dir);
+        let mut left = with_argument(&original_dir);
+        if left.is_empty() {
+            // The shim forks and ends once, and a search during that step can miss both processes.
+            left = with_argument(&original_dir);
+        }
         for process in &left {
             process
                 .signal(libc::SIGKILL)

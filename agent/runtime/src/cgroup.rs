@@ -271,9 +271,12 @@ pub(crate) fn remove(cgroups: &[PathBuf]) -> Result<()> {
 }
 
 fn remove_tree(dir: &Path) -> io::Result<()> {
+    // The kernel returns ENODEV while another process removes the cgroup.
+    let is_gone =
+        |error: &io::Error| matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV));
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) if is_gone(&error) => return Ok(()),
         Err(error) => return Err(error),
     };
     for entry in entries {
@@ -285,7 +288,7 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
     let until = Instant::now() + EXIT_TIMEOUT;
     loop {
         match fs::remove_dir(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if is_gone(&error) => return Ok(()),
             // A zombie is not listed in `cgroup.procs`, and still keeps the cgroup busy.
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < until => {
                 std::thread::sleep(Duration::from_millis(1));

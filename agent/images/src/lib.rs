@@ -44,7 +44,7 @@ mod store;
 mod unpack;
 
 pub use archive::decompress;
-pub use digest::{BadDigest, Digest, ImageId};
+pub use digest::{BadDigest, Digest, Hasher, ImageId};
 pub use documents::{ImageConfig, ImageHealthCheck, Platform};
 pub use error::{Error, Result};
 pub use fault::Fault;

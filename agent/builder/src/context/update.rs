@@ -8,10 +8,9 @@ use crate::error::{Error, Result};
 use crate::files::{self, Attributes, Content, Writer};
 use crate::host::{Download, Entry, EntryKind};
 use dockerfile::Ignore;
-use images::Limits;
+use images::{Hasher, Limits};
 use nix::sys::stat::{SFlag, makedev};
 use nix::sys::time::TimeSpec;
-use sha2::{Digest as _, Sha256};
 use std::collections::hash_map::{Entry as Slot, HashMap};
 use std::fs::{self, File};
 use std::io::Write;
@@ -202,7 +201,7 @@ impl Listing {
                 Slot::Occupied(slot) => slot.into_mut(),
                 Slot::Vacant(slot) => {
                     let (file, path) = writer.create_file(&entry.path).map_err(failed())?;
-                    let (hasher, bytes) = (Sha256::new(), 0);
+                    let (hasher, bytes) = (Hasher::default(), 0);
                     slot.insert(Incoming {
                         file,
                         path,
@@ -225,7 +224,7 @@ impl Listing {
                 )));
             }
             attributes(entry).apply(&incoming.path).map_err(failed())?;
-            let content = incoming.hasher.finalize_reset().into();
+            let content = std::mem::take(&mut incoming.hasher).finish().into();
             let is_stable = incoming.bytes == entry.bytes;
             self.complete(position as usize, content, is_stable);
             open.remove(&position);
@@ -253,7 +252,7 @@ impl Listing {
 struct Incoming {
     file: File,
     path: PathBuf,
-    hasher: Sha256,
+    hasher: Hasher,
     bytes: u64,
 }
 

@@ -5,7 +5,6 @@ use super::writer::set_access;
 use crate::error::{Error, Result};
 use crate::host::Host;
 use reqwest::Url;
-use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -105,14 +104,11 @@ async fn save(
     if !response.status().is_success() {
         return Err(format!("the server returned {}", response.status()).into());
     }
-    let (mut file, mut hasher) = (File::create(path)?, Sha256::new());
+    let (mut file, mut hasher) = (File::create(path)?, images::Hasher::default());
     while let Some(piece) = response.chunk().await? {
         hasher.update(&piece);
         file.write_all(&piece)?;
     }
     set_access(path, (0, 0), 0o600)?;
-    Ok(hasher
-        .finalize()
-        .iter()
-        .fold("sha256:".into(), |text, byte| format!("{text}{byte:02x}")))
+    Ok(hasher.finish().to_string())
 }

@@ -4,9 +4,8 @@ use super::root::Selected;
 use super::writer::{Attributes, CAPABILITY, Content, Writer};
 use crate::error::{Error, Result};
 use dockerfile::Ignore;
-use images::Digest;
+use images::{Digest, Hasher};
 use nix::sys::{stat::SFlag, time::TimeSpec};
-use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -23,32 +22,29 @@ pub(crate) fn digest(
     ignore: &Ignore,
     known: &dyn Fn(&Path) -> Option<ContentHash>,
 ) -> Result<Digest> {
-    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 128 << 10]);
+    let (mut hasher, mut buffer) = (Hasher::default(), vec![0; 128 << 10]);
     for top in selected {
         let add = |path: &Path, name: &Path, meta: &Metadata| {
             let link = meta.is_symlink().then(|| fs::read_link(path)).transpose()?;
             let own = attributes(path, meta);
             let access = (own.owner, own.mode, own.capability);
-            hasher.update(format!(
-                "{:?}",
-                (&top.name, name, access, meta.rdev(), link)
-            ));
+            hasher.update(format!("{:?}", (&top.name, name, access, meta.rdev(), link)).as_bytes());
             if meta.is_file() {
-                hasher.update(known(path).map_or_else(|| hash(path, &mut buffer), Ok)?);
+                hasher.update(&known(path).map_or_else(|| hash(path, &mut buffer), Ok)?);
             }
             Ok(())
         };
         walk(&top.path, ignore, add).map_err(Error::io("read", &top.name))?;
     }
-    Ok(Digest::of(&hasher.finalize()))
+    Ok(Digest::of(&ContentHash::from(hasher.finish())))
 }
 
 fn hash(path: &Path, buffer: &mut [u8]) -> io::Result<ContentHash> {
-    let (mut file, mut hasher) = (File::open(path)?, Sha256::new());
+    let (mut file, mut hasher) = (File::open(path)?, Hasher::default());
     while let count @ 1.. = file.read(buffer)? {
         hasher.update(&buffer[..count]);
     }
-    Ok(hasher.finalize().into())
+    Ok(hasher.finish().into())
 }
 
 /// Creates the missing ones of the last `depth` folders of `to`, with the attributes of those of `from`.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-use super::blocks::{BLOCK_BYTES, Blocks, hash};
+use super::blocks::{BLOCK_BYTES, Blocks, block_hash};
 use super::index::{Record, Writer};
 use super::wire::VERSION;
 use crate::BUFFER_BYTES;
@@ -79,7 +79,7 @@ impl IndexFile<'_> {
                     && let Some((offset, data)) =
                         blocks.read(&mut buffer).at(self.dir, &walk.path)?
                 {
-                    draft.block(offset, hash(data)).at(self.path, b"")?;
+                    draft.block(offset, block_hash(data)).at(self.path, b"")?;
                 }
             }
             if !walk.advance() {

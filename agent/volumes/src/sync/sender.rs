@@ -4,7 +4,7 @@ use std::io::{self, BufReader, BufWriter, Cursor, Read, Write};
 use std::mem;
 use std::path::Path;
 
-use super::blocks::{BLOCK_BYTES, Blocks, hash};
+use super::blocks::{BLOCK_BYTES, Blocks, block_hash, is_unchanged};
 use super::index::Reader;
 use super::merge::{Change, Destination, Merge};
 use super::stamps::Stamps;
@@ -154,10 +154,10 @@ impl Sender<'_> {
     ) -> io::Result<()> {
         let mut blocks = Blocks::new(inode);
         while let Some((offset, data)) = blocks.read(&mut self.buffer).at(self.dir, path)? {
-            let new = with_hashes.then(|| hash(data));
+            let new = with_hashes.then(|| block_hash(data));
             let mut changed = true;
-            while patch && let Some(old) = self.index.block_up_to(offset)? {
-                changed = old != (offset, new.unwrap_or_else(|| hash(data)));
+            while patch && let Some((at, indexed)) = self.index.block_up_to(offset)? {
+                changed = at != offset || !is_unchanged(indexed, data, new);
             }
             let peer = &mut self.index.input;
             peer.send(Message::Block {

@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use api::proto::SyncVolumeRequest;
 use std::time::{Duration, Instant};
 
-/// Interval at which the request is repeated, for a new leader.
+/// Time without progress after which the request is repeated, for a new leader. Each repetition causes another round.
 const REPEAT: Duration = Duration::from_secs(10);
 
 /// Bring the standby copies of a volume up to date now
@@ -37,7 +37,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         start: true,
         overwrite: args.overwrite,
     };
-    let (mut since, mut asked) = (None, Instant::now());
+    let (mut since, mut asked, mut sent) = (None, Instant::now(), 0);
     let standbys = follow::until("the copy", async |progress| {
         let reply = client
             .control()
@@ -45,14 +45,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .await?
             .into_inner();
         (request.start, request.overwrite) = (asked.elapsed() > REPEAT, false);
-        if request.start {
-            asked = Instant::now();
+        let bytes = reply.standbys.iter().map(|row| row.bytes).sum();
+        if request.start || bytes != sent {
+            (asked, sent) = (Instant::now(), bytes);
         }
         let since = *since.get_or_insert(reply.now);
         if reply.standbys.iter().all(|row| row.tried_at >= since) {
             return Ok(Some(reply.standbys));
         }
-        let bytes = output::bytes(reply.standbys.iter().map(|row| row.bytes).sum());
+        let bytes = output::bytes(bytes);
         progress.count(&format!("copying {}", output::join(&reply.volumes)), &bytes);
         Ok(None)
     })

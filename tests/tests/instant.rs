@@ -87,6 +87,8 @@ fn a_stopped_service_runs_again(node: Shell<'_>) -> Result<()> {
     node.0.start()?;
     node.prints_soon("ls flags", "after")?;
     counts(node)?;
+    // A local copy may be kept for the next backup, but not for longer than its volume.
+    node.ok("c stack rm s; c volume rm $(c volume ls -q)")?;
     node.prints_soon(&format!("echo left: $(ls {VOLUMES}/.staging)."), "left: .")
 }
 

@@ -20,6 +20,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use tonic::Status;
 
 const DAY_SECONDS: u64 = 86_400;
+/// Time for which the local copy waits for the next backup, which then copies only the changes.
+const LOCAL_COPY_KEPT: Duration = Duration::from_secs(2 * DAY_SECONDS);
 
 pub(super) async fn run(
     (node, archives): (&NodeContext, &Archives),
@@ -180,7 +182,8 @@ fn instant_options(request: &SaveRequest) -> Result<(Options, Option<Hook>), Sta
         before: hooks(options.before),
         after: hooks(options.after),
         stop: stopped.map_err(invalid)?,
-        keep: None,
+        keep: Some(LOCAL_COPY_KEPT),
+        keeps_only_with_room: true,
         may_be_in_place: true,
     };
     Ok((options, dump))

@@ -30,6 +30,13 @@ pub fn spare_bytes(dir: &Path) -> io::Result<u64> {
     Ok((stat.blocks_available() * stat.fragment_size()).saturating_sub(reserve))
 }
 
+/// Returns true if the file system of `dir` has room for a copy of everything on it.
+pub fn is_half_empty(dir: &Path) -> io::Result<bool> {
+    let stat = statvfs(dir).at(dir, b"")?;
+    let used_bytes = stat.blocks().saturating_sub(stat.blocks_free()) * stat.fragment_size();
+    Ok(used_bytes <= spare_bytes(dir)? && stat.files() / 2 <= stat.files_available())
+}
+
 /// Returns the bytes that a new copy of `source` needs on the file system of `dir`.
 pub fn needed_bytes(source: &Path, dir: &Path) -> io::Result<u64> {
     // Without one, the estimate assumes no reflinks.

@@ -1,7 +1,8 @@
 //! Rows `backups-*`: `clusterctl volume backup` and `restore` beside restic, on the same node and the same S3 server.
 //!
 //! The volumes are those of the row `volumes`, so the service rewrites 1 % of the files each second, and `VOLUMES_DIVISOR`
-//! applies. restic reads the volume itself, without a pause. Our times leave out the local copy, which has its own rows.
+//! applies. restic reads the volume itself, without a pause. Our times include the local copy, which is
+//! kept for the second backup only if half of the disk is free.
 
 use std::{fs, path::Path, thread, time::Duration};
 
@@ -116,23 +117,24 @@ impl Run<'_> {
                     .with_context(|| format!("no {key} in {output}"));
                 ms.map(|ms| ms / 1000.0)
             };
-            // The node removes its local copy in the background, and the next backup would wait for that.
-            let removal = format!("while [ -n \"$(ls {VOLUMES}/.staging)\" ]; do sleep 0.05; done");
-            let removal_s = seconds(|| setup.sh(setup.source(), &removal))?;
             samples.extend([
-                self.row("backup", "-local-copy-removal", removal_s),
-                self.row("backup", variant, total_s - field_s("copy_ms")?),
-                self.row("backup", "-local-copy", field_s("copy_ms")?),
+                self.row("backup", variant, total_s),
+                self.row(
+                    "backup",
+                    &format!("{variant}-local-copy"),
+                    field_s("copy_ms")?,
+                ),
                 self.row("backup", "-pause", field_s("pause_ms")?),
             ]);
         }
+        setup.sh(setup.source(), &format!("rm -rf {VOLUMES}/.staging"))?;
         if with_restore {
             let node = setup.source().name();
             let restore =
                 format!("volume restore --from bench --node {node} --as restored old_data");
             samples.push(self.row("restore", "", self.timed(|| setup.clusterctl(&restore))?));
             setup.check_files(&setup.volumes(setup.source())?.join("restored/_data"))?;
-            setup.clusterctl(&format!("volume rm --node {node} restored"))?;
+            setup.clusterctl(&format!("volume rm --permanent --node {node} restored"))?;
         }
         setup.clusterctl("repository rm bench")?;
         fs::remove_dir_all(self.server.folder("ours"))?;

@@ -56,6 +56,28 @@ fn a_volume_of_more_than_half_its_disk_is_backed_up_and_no_copy_fills_a_disk() {
 }
 
 #[test]
+fn a_local_copy_serves_the_next_backup_only_while_half_of_the_disk_is_free() {
+    on_own_disks(1, |[node]| {
+        mount(node, VOLUMES, 100)?;
+        node.ok(&format!("{} spare /srv/backups", create(node)?))?;
+        node.deploy("services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
+        // The file keeps its size and its time.
+        let save = |text: &str| {
+            node.ok(&format!(
+                "c exec s_db sh -c 'echo {text} >/data/file; touch -d 2020-01-01 /data/file'
+                c volume backup s_data >/dev/null; stat -c %i {VOLUMES}/.staging/*/data/file"
+            ))
+        };
+        anyhow::ensure!(save("one")? == save("two")?, "the copy is new");
+        node.ok(&format!(
+            "c volume restore --as back s_data; grep two {VOLUMES}/back/_data/file"
+        ))?;
+        node.ok(&format!("fallocate -l 55M {VOLUMES}/.filler"))?;
+        node.prints_soon(&format!("echo left: $(ls {VOLUMES}/.staging)."), "left: .")
+    });
+}
+
+#[test]
 #[ignore = "long: make test-long"]
 fn a_restore_whose_switch_fails_is_cancelled() {
     on_own_disks(1, |[node]| {

@@ -49,6 +49,8 @@ pub(crate) struct Options {
     pub stop: Vec<ServiceId>,
     /// Time for which unused staging folders are kept for the next copy. `None` deletes them with the [`Snapshot`].
     pub keep: Option<Duration>,
+    /// The folders only save time, and are kept only while half of the disk is free.
+    pub keeps_only_with_room: bool,
     /// Without room for a copy, the [`Snapshot`] may be the sources themselves. No container writes to them while it exists.
     pub may_be_in_place: bool,
 }
@@ -147,13 +149,13 @@ impl Instants {
         mut options: Options,
         cancel: CancellationToken,
     ) -> Result<Snapshot, InstantError> {
-        let (volumes, keep) = (self.volumes.clone(), options.keep);
+        let volumes = self.volumes.clone();
         let sources = sources.to_vec();
         let (mut stagings, opened, order, options, lack) = tokio::task::spawn_blocking(move || {
             let mut opened = Vec::new();
             for staging in &mut stagings {
                 opened.push(staging.source.open(&volumes)?);
-                staging.create(keep)?;
+                staging.create(&options)?;
             }
             let lack = match staging::check_space(&stagings, &opened) {
                 Err(lack @ InstantError::NoSpace { .. }) if options.may_be_in_place => Some(lack),

@@ -3,7 +3,7 @@
 //! Each has `data` with the copy, and its `index`. One that is kept between snapshots also has `kept.json`.
 
 use super::source::{OpenSource, describe};
-use super::{InstantError, Source, Staged};
+use super::{InstantError, Options, Source, Staged};
 use crate::volumes::{Volumes, name_for};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +26,9 @@ type Lock = Arc<tokio::sync::Mutex<()>>;
 struct Kept {
     source: Source,
     unused_max: Duration,
+    /// See [`Options::keeps_only_with_room`].
+    #[serde(default)]
+    needs_room: bool,
 }
 
 /// The parent of the staging folders, and their locks.
@@ -61,6 +64,7 @@ impl StagingArea {
                 source: source.clone(),
                 dir,
                 is_discarded: false,
+                needs_room: false,
             });
         }
         stagings
@@ -80,6 +84,7 @@ pub(super) struct Staging {
     pub source: Source,
     pub dir: PathBuf,
     is_discarded: bool,
+    needs_room: bool,
     lock: Option<OwnedMutexGuard<()>>,
 }
 
@@ -97,12 +102,17 @@ impl Staging {
 
     /// Leaves the folder to the collector, which first runs the commands that are pending in it.
     pub fn leave(&mut self) {
-        self.is_discarded = false;
+        (self.is_discarded, self.needs_room) = (false, false);
     }
 
     /// Creates the folder unless it exists. Blocks.
-    pub fn create(&mut self, keep: Option<Duration>) -> Result<(), InstantError> {
-        self.is_discarded = keep.is_none();
+    pub fn create(&mut self, options: &Options) -> Result<(), InstantError> {
+        let (keep, needs_room) = (options.keep, options.keeps_only_with_room);
+        (self.is_discarded, self.needs_room) = (keep.is_none(), needs_room);
+        // The disk may have filled since the collector's last run, and [`check_space`] covers only new copies.
+        if needs_room && self.staged().path.exists() && !has_room(&self.dir) {
+            remove(&self.dir);
+        }
         let create = || {
             let volumes_dir = self.dir.ancestors().nth(2).unwrap_or(&self.dir);
             DirBuilder::new()
@@ -120,7 +130,11 @@ impl Staging {
             let source = self.source.clone();
             fs::write(
                 self.dir.join(KEPT),
-                serde_json::to_vec(&Kept { source, unused_max })?,
+                serde_json::to_vec(&Kept {
+                    source,
+                    unused_max,
+                    needs_room,
+                })?,
             )
         };
         create().map_err(|error: io::Error| {
@@ -137,7 +151,7 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        if !self.is_discarded {
+        if !self.is_discarded && (!self.needs_room || has_room(&self.dir)) {
             // Without the file, the collector deletes the folder.
             let _ = File::open(self.dir.join(KEPT))
                 .and_then(|kept| kept.set_modified(SystemTime::now()));
@@ -187,11 +201,19 @@ pub(super) fn remove_unless_kept(dir: &Path, volumes: &Volumes) {
             Source::Volume(name) => volumes.dir_of(name).exists(),
             Source::Folder(_) => true,
         };
-        Some(has_source && unused <= kept.unused_max && volume_data::spare_bytes(dir).ok()? > 0)
+        let has_space = match kept.needs_room {
+            true => has_room(dir),
+            false => volume_data::spare_bytes(dir).ok()? > 0,
+        };
+        Some(has_source && unused <= kept.unused_max && has_space)
     };
     if is_kept() != Some(true) {
         remove(dir);
     }
+}
+
+fn has_room(dir: &Path) -> bool {
+    volume_data::is_half_empty(dir).unwrap_or(false)
 }
 
 fn remove(dir: &Path) {

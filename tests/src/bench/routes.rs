@@ -21,7 +21,7 @@ use site::Site;
 /// Names of this module's measurements.
 pub const ROWS: [&str; 2] = ["routes", "route-requests"];
 
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 9;
 /// Duration of one measurement.
 const SECONDS: u32 = 3;
 const MANY_ROUTES: usize = 1000;

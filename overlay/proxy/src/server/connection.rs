@@ -13,6 +13,7 @@ use crate::{
     rules::host,
     stall,
 };
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use hyper::{
     rt::Executor,
     server::conn::{http1, http2},
@@ -152,7 +153,8 @@ async fn serve_http2(stream: impl Stream, client: &Arc<Client>) {
             async move { Ok::<_, Infallible>(request::handle(client, request).await.0) }
         }
     });
-    let mut connection = http2::Builder::new(StreamTasks(client.shared.limits.stall))
+    let opened = OpenedStreams::default();
+    let mut connection = http2::Builder::new(opened.clone())
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .max_local_error_reset_streams(1024)
@@ -165,25 +167,36 @@ async fn serve_http2(stream: impl Stream, client: &Arc<Client>) {
             TokioIo::new(Scanned::new(stream, client.clone(), true)),
             service,
         );
-    let mut watchdog = Watchdog::new(client);
+    let (mut watchdog, mut streams) = (Watchdog::new(client), FuturesUnordered::new());
     poll_fn(|cx| {
-        while Pin::new(&mut connection).poll(cx).is_pending() {
+        loop {
+            while let Poll::Ready(Some(_)) = streams.poll_next_unpin(cx) {}
+            if Pin::new(&mut connection).poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            let mut opened = lock(&opened.0);
+            if !opened.is_empty() {
+                // A stream is reset if its client stalls.
+                let limit = client.shared.limits.stall;
+                streams.extend(opened.drain(..).map(|stream| stall::bounded(limit, stream)));
+                continue;
+            }
             match ready!(watchdog.poll(cx)) {
                 Alarm::Drain | Alarm::Idle => Pin::new(&mut connection).graceful_shutdown(),
-                Alarm::Abort => break,
+                Alarm::Abort => return Poll::Ready(()),
             }
         }
-        Poll::Ready(())
     })
     .await;
 }
 
-/// Runs each HTTP/2 stream in a task, and resets the stream if its client stalls for this time.
-#[derive(Clone)]
-struct StreamTasks(Duration);
+/// Passes new HTTP/2 streams to their connection's task. There, responses that are ready together share one write, and no
+/// threads compete for the connection's lock.
+#[derive(Clone, Default)]
+struct OpenedStreams(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamTasks {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OpenedStreams {
     fn execute(&self, future: F) {
-        tokio::spawn(stall::bounded(self.0, Box::pin(future)));
+        lock(&self.0).push(Box::pin(future));
     }
 }

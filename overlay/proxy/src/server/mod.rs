@@ -1,7 +1,6 @@
 //! Accepts connections, and drains them at the end.
 //!
-//! Each listener has a task, which owns one task for each of its connections. HTTP/2 adds a task for each request, which
-//! ends with its connection.
+//! Each listener has a task, which owns one task for each of its connections.
 
 mod connection;
 mod scanned;

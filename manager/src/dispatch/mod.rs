@@ -9,6 +9,7 @@
 //! message. Nothing is sent that can't be computed again from the state.
 
 mod batch;
+mod burst;
 mod core;
 mod encryption;
 mod heartbeats;

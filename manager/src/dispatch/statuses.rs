@@ -1,6 +1,7 @@
 //! Batcher that commits the statuses of all sessions in few transactions. Statuses that arrive while one is open go
 //! into the next.
 
+use super::burst::Burst;
 use api::model::{NodeId, TaskId, TaskStatus};
 use api::proto::ManagerMessage;
 use api::proto::manager_message::Message as ToAgent;
@@ -49,20 +50,27 @@ pub struct Report {
 
 /// Runs until it is stopped or all sessions have ended.
 pub async fn run(handle: Handle, mut reports: mpsc::Receiver<Report>, stop: CancellationToken) {
+    let mut burst = Burst::default();
     loop {
         let first = tokio::select! {
             first = reports.recv() => first,
             () = stop.cancelled() => return,
         };
-        let Some(first) = first else { return };
-        let mut count = first.statuses.len();
-        let mut gathered = vec![first];
-        let deadline = Instant::now() + GATHER;
-        while count < MOST
-            && let Ok(Some(report)) = timeout_at(deadline, reports.recv()).await
-        {
+        let Some(mut report) = first else { return };
+        let (start, mut count, mut gathered) = (Instant::now(), 0, Vec::new());
+        handle.read(|state| burst.begin_batch(state));
+        loop {
+            handle.read(|state| burst.add(state, report.node, &report.statuses));
             count += report.statuses.len();
             gathered.push(report);
+            if count >= MOST {
+                break;
+            }
+            let next = timeout_at(start + GATHER + burst.delay(), reports.recv());
+            let Some(Ok(Some(next))) = stop.run_until_cancelled(next).await else {
+                break;
+            };
+            report = next;
         }
         let ops = handle.read(|state| {
             let reports = gathered

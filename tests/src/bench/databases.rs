@@ -28,10 +28,12 @@ pub const ROWS: [&str; 4] = [
 
 /// Bytes of pgbench's tables and indexes for each unit of its scale.
 const SCALE_BYTES: u64 = 15_700_000;
-/// Shortest time of a load. With a standby, it lasts until the end of a round.
-const LOAD_TIME: Duration = Duration::from_secs(40);
-/// Time from the end of a round to the next one.
+/// Time of each load without rounds. One comes before those with rounds, and one after them.
+const LOAD_TIME: Duration = Duration::from_secs(30);
+/// Rest between frequent rounds.
 const ROUND_REST: Duration = Duration::from_secs(10);
+/// Interval of the rounds in the production guide.
+const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 const DUMP: &str = "pg_dumpall -h 127.0.0.1 -U postgres";
 
 /// Runs pgbench while a file exists. Prints its transactions a second, and the times at which the server has answered a query
@@ -67,11 +69,18 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
         bytes.div_ceil(SCALE_BYTES)
     ))?;
     let mut samples = Samples::default();
-    samples.add(run.load("", || thread::sleep(LOAD_TIME))?);
     if !is_xfs {
         samples.add(run.dumps()?);
     }
-    samples.add(run.load_with_standby()?);
+    run.deploy(json!({"x-standby": {"every": "1h"}}))?;
+    run.client("until pg_isready; do sleep 0.2; done")?;
+    samples.add(vec![run.sample("-standby-first-copy", "s", run.round()?)]);
+    samples.add(run.load("", || thread::sleep(LOAD_TIME))?);
+    samples
+        .add(run.load_with_rounds("-standby-1m", 2, |took| ROUND_INTERVAL.saturating_sub(took))?);
+    run.round()?;
+    samples.add(run.load_with_rounds("-standby-10s", 3, |_| ROUND_REST)?);
+    samples.add(run.load("", || thread::sleep(LOAD_TIME))?);
     Ok(samples.figures())
 }
 
@@ -138,29 +147,31 @@ impl Run<'_> {
         ])
     }
 
-    /// Gives the volume a standby, and runs one round after the other during the load.
-    fn load_with_standby(&self) -> Result<Vec<Sample>> {
-        self.deploy(json!({"x-standby": {"every": "1h"}}))?;
-        self.client("until pg_isready; do sleep 0.2; done")?;
-        let round = || seconds(|| self.clusterctl("volume sync shop_data"));
-        let first_s = round()?;
-        let (mut rounds, mut failed) = (Vec::new(), 0.0);
-        let mut samples = self.load("-standby", || {
-            let start = Instant::now();
-            while start.elapsed() < LOAD_TIME {
-                thread::sleep(ROUND_REST);
-                match round() {
-                    Ok(round_s) => rounds.push(self.sample("-standby-round", "s", round_s)),
-                    Err(error) => {
-                        eprintln!("{error:#}");
-                        failed += 1.0;
-                    }
-                }
+    fn round(&self) -> Result<f64> {
+        seconds(|| self.clusterctl("volume sync shop_data"))
+    }
+
+    /// Runs rounds during the load. `rest` returns the time before a round from the duration of the previous one.
+    fn load_with_rounds(
+        &self,
+        variant: &str,
+        count: usize,
+        rest: fn(Duration) -> Duration,
+    ) -> Result<Vec<Sample>> {
+        let mut rounds = Vec::new();
+        let mut samples = self.load(variant, || {
+            let mut took = ROUND_REST;
+            for _ in 0..count {
+                thread::sleep(rest(took));
+                let start = Instant::now();
+                rounds.push(self.round());
+                took = start.elapsed();
             }
         })?;
-        samples.push(self.sample("-standby-first-copy", "s", first_s));
-        samples.push(self.sample("-standby-failed-rounds", "requests", failed));
-        Ok([samples, rounds].concat())
+        for round_s in rounds {
+            samples.push(self.sample(&format!("{variant}-round"), "s", round_s?));
+        }
+        Ok(samples)
     }
 
     /// Saves the same dump into two new repositories. restic reads it from `docker exec` on the database's node.

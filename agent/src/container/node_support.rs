@@ -12,6 +12,10 @@ use std::sync::OnceLock;
 pub(crate) struct NodeSupport {
     /// True if the machine uses cgroup v2 alone.
     pub cgroup_v2: bool,
+    /// True if cgroup v2 lacks its cpu controller.
+    pub lacks_cpu_controller: bool,
+    /// True if cgroup v2 lacks its memory controller.
+    pub lacks_memory_controller: bool,
     /// Capabilities that clusterd has and so can pass on.
     pub capabilities: CapabilitySet,
     /// True if the kernel can limit a container's swap.
@@ -34,8 +38,12 @@ impl NodeSupport {
         static FIXED: OnceLock<NodeSupport> = OnceLock::new();
         let fixed = FIXED.get_or_init(|| {
             let cgroup_v2 = runtime::is_cgroup_v2();
+            let controllers = text("/sys/fs/cgroup/cgroup.controllers");
+            let lacks = |name| cgroup_v2 && !controllers.split_whitespace().any(|own| own == name);
             Self {
                 cgroup_v2,
+                lacks_cpu_controller: lacks("cpu"),
+                lacks_memory_controller: lacks("memory"),
                 capabilities: own_capabilities(),
                 swap_limit: can_limit_swap(cgroup_v2),
                 swap: text("/proc/swaps").lines().count() > 1,

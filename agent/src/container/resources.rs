@@ -11,6 +11,10 @@ const CPU_PERIOD_US: u64 = 100_000;
 
 pub(super) fn resources(input: &ContainerInput<'_>) -> Result<Value, ContainerError> {
     let mut resources = limits(&input.spec.resources, input.support)?;
+    // A rehearsal gets a limit on any node. It can do without, because the kernel kills it first.
+    if input.support.lacks_memory_controller && input.spec.oom_score_adj == Some(1_000) {
+        resources["memory"] = Value::Null;
+    }
     resources["devices"] = json!(devices::rules(input.spec, input.devices)?);
     Ok(resources)
 }
@@ -43,7 +47,8 @@ fn limits(limits: &Resources, support: &NodeSupport) -> Result<Value, ContainerE
         let quota = u64::try_from(quota.max(1_000)).unwrap_or(u64::MAX);
         resources["cpu"] = json!({ "quota": quota, "period": CPU_PERIOD_US });
     }
-    if let Some(shares) = limits.cpu_shares {
+    // A weight is no limit, and copies of stacks get one on any node. Docker drops it too.
+    if let Some(shares) = limits.cpu_shares.filter(|_| !support.lacks_cpu_controller) {
         resources["cpu"]["shares"] = json!(shares);
     }
     if let Some(cores) = &limits.cpuset {

@@ -176,7 +176,7 @@ fn failure(clone: &StackClone, cause: FailureCause, reason: &Message) -> Verdict
         )
     };
     Verdict::Failed(message!(
-        "a service doesn't work on the restored data, without a way out: {reason}{lacks}"
+        "a service doesn't work on the restored data, in a copy that can't reach the internet: {reason}{lacks}"
     ))
 }
 

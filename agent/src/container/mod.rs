@@ -21,6 +21,7 @@
 //! A setting that this node can't apply is a [`ContainerError::Setting`], which rejects the task.
 
 mod apparmor;
+mod applied;
 mod bind_mount;
 mod capabilities;
 mod confinement;

@@ -2,11 +2,16 @@
 
 use crate::findings::{acknowledged, data_changes};
 use api::model::{
-    DataChange, Former, KeptPolicy, MountSource, Network, NetworkId, PayloadId, Timestamp,
+    DataChange, Former, KeptPolicy, MountSource, Network, NetworkId, PayloadId, RemovedStack,
+    Timestamp,
 };
 use api::state::{Op, State};
 use scheduler::volumes::Scope;
 use std::collections::BTreeSet;
+
+/// Time for which a removed stack can return, as for a volume in the bin.
+const REMOVED_STACK_MS: u64 = 2 * 24 * 3_600_000;
+const REMOVED_STACKS_MAX: usize = 20;
 
 /// Returns all removals that are due at this time. Each becomes a transaction of its own, so that a refused one doesn't
 /// block the others.
@@ -21,8 +26,19 @@ pub fn all(state: &State, at: Timestamp) -> Vec<Op> {
         .filter(|(_, lasts)| !lasts);
     ops.extend(ended.map(|(it, _)| Op::remove_record::<DataChange>(it.name)));
     ops.extend(kept_policies(state));
+    ops.extend(removed_stacks(state, at));
     ops.extend(acknowledged::outdated(state));
     ops
+}
+
+/// Deletes the removed stacks that are too old or too many.
+fn removed_stacks(state: &State, at: Timestamp) -> impl Iterator<Item = Op> {
+    let mut all = Vec::from_iter(state.records::<RemovedStack>());
+    all.sort_unstable_by_key(|stack| std::cmp::Reverse(stack.meta.revision));
+    let expired = all.into_iter().enumerate().filter(move |(newer, stack)| {
+        *newer >= REMOVED_STACKS_MAX || at.since_ms(stack.meta.updated_at) > REMOVED_STACK_MS
+    });
+    expired.map(|(_, stack)| Op::remove_record::<RemovedStack>(stack.name))
 }
 
 /// Removes the kept policies of volumes that no node has, even in its bin, and that no service or release mounts.

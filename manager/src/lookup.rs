@@ -98,6 +98,13 @@ pub fn name(node: &Node) -> String {
 
 /// Finds a stack.
 pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
+    if state.record::<api::model::RemovedStack>(name).is_some()
+        && !state.stacks().contains_key(name)
+    {
+        return Err(Refusal::not_found(
+            message!("no stack {name:?}: it was removed"; "{command} brings it back" => stack_rollback(name)),
+        ));
+    }
     let lookup = state
         .stacks()
         .get(name)

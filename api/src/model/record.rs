@@ -2,7 +2,7 @@
 
 use super::{
     Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptCopy, KeptPolicy, Meta, Release,
-    RouteSettings, StackClone, StackSource,
+    RemovedStack, RouteSettings, StackClone, StackSource,
 };
 use crate::wire::Proto;
 
@@ -53,6 +53,7 @@ pub enum RecordKind {
     DataChange,
     KeptCopy,
     StackClone,
+    RemovedStack,
 }
 
 impl RecordKind {
@@ -72,6 +73,7 @@ impl RecordKind {
             Self::DataChange => "change of data",
             Self::KeptCopy => "kept copy",
             Self::StackClone => "copy",
+            Self::RemovedStack => "removed stack",
         }
     }
 }
@@ -135,5 +137,6 @@ contents!(
     KeptPolicy,
     DataChange,
     KeptCopy,
-    StackClone
+    StackClone,
+    RemovedStack
 );

@@ -1,7 +1,8 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
 use super::{
-    CopyId, FailureCause, Message, Route, ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp,
+    CopyId, FailureCause, Message, Network, Payload, Route, ServiceId, ServiceSpec, Stack,
+    TaskTemplate, Timestamp,
 };
 use crate::proto;
 use crate::wire::Proto;
@@ -66,6 +67,22 @@ pub struct Release {
     pub stops: Vec<String>,
     /// `data` is its own restore point, although it is a rollback.
     pub saves_data: bool,
+}
+
+/// Everything that a rollback needs to bring a removed stack back. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct RemovedStack {
+    pub stack: Stack,
+    pub networks: Vec<Network>,
+    pub payloads: Vec<Payload>,
+    pub releases: Vec<DatedRelease>,
+}
+
+/// A release with the time of its record.
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct DatedRelease {
+    pub created_at: Timestamp,
+    pub release: Release,
 }
 
 /// Phase of a [`Release`]. It only moves forward.

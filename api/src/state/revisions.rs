@@ -260,6 +260,13 @@ impl State {
         of_services.chain(self.released_specs())
     }
 
+    /// Returns the configurations of removed stacks that can still return. Only their images and project files are kept.
+    pub fn removed_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let stacks = self.records::<crate::model::RemovedStack>();
+        let releases = stacks.flat_map(|stack| &stack.content.releases);
+        releases.flat_map(|dated| &dated.release.services)
+    }
+
     /// Returns the configurations of all releases.
     pub fn released_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
         let releases = self.records::<Release>();

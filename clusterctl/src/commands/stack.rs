@@ -73,6 +73,8 @@ Examples:
         stack: StackArg,
     },
     /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, except those of a copy
+    ///
+    /// For two days, `clusterctl stack rollback STACK` brings a stack back.
     #[command(
         visible_aliases = ["remove", "down"],
         after_help = "\

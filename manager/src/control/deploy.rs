@@ -13,6 +13,7 @@ mod policies;
 mod ports;
 mod release;
 mod removals;
+pub(super) mod removed_stack;
 mod rollback;
 mod route_ports;
 mod routes;

@@ -274,18 +274,25 @@ pub async fn rollback(
         )
         .into());
     }
+    // Only a user who could deploy a removed stack may bring it back.
+    let revive = |state: &State| match control.principal.may_call("DeployStack") {
+        true => deploy::removed_stack::revive(state, &request.stack, rpc::now()),
+        false => Ok((Vec::new(), state.clone())),
+    };
+    let (_, revived) = control.read_visible(revive).await??;
     if let Some(at) = request.at.filter(|_| request.with_data) {
-        let (number, data) =
-            super::repositories::point_in_time::of_stack(control, &request.stack, request.to, at)
-                .await?;
+        let (number, data) = super::repositories::point_in_time::of_stack(
+            control,
+            &revived,
+            &request.stack,
+            request.to,
+            at,
+        )
+        .await?;
         (rollback.to, rollback.data) = (Some(number), Some(data));
     }
-    let target = |state: &State| {
-        let release = lookup::rollback_target(state, rollback.stack, rollback.to)?;
-        Ok::<_, Refusal>(release.services.clone())
-    };
-    let specs = control.read_visible(target).await??;
-    let specs: Vec<_> = specs.iter().collect();
+    let specs =
+        Vec::from_iter(&lookup::rollback_target(&revived, rollback.stack, rollback.to)?.services);
     let masked = |refusal| without_cause(control, &request.stack, refusal);
     let checked = deploy::check_route_ports(control, &specs, Some(&request.stack)).await;
     checked.map_err(masked)?;
@@ -295,7 +302,9 @@ pub async fn rollback(
     let reviewed = images::review::review(control, &unpinned).await;
     reviewed.map_err(masked)?;
     let with_options = sources::volumes_with_options(control, &specs).await;
-    let changed = control.change_stack(&request.stack, |state, at| {
+    let plan = |state: &State, at| {
+        let (revival, revived) = revive(state)?;
+        let state = &revived;
         let target = lookup::rollback_target(state, rollback.stack, rollback.to)?;
         sources::admit_release(
             state,
@@ -312,13 +321,27 @@ pub async fn rollback(
         };
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);
         let (mut ops, mut answer) = planned.map_err(masked)?;
-        if request.dry_run {
+        if request.dry_run || !revival.is_empty() {
             control.judge(state, &mut ops, at)?;
             (ops, answer.release) = (Vec::new(), None);
         }
-        Ok(Change { ops, answer })
-    });
-    let mut reply = changed.await?;
+        // A removed stack returns only if its rollback is possible, which is then planned again.
+        Ok(match request.dry_run || revival.is_empty() {
+            true => Change {
+                ops,
+                answer: Some(answer),
+            },
+            false => Change {
+                ops: revival,
+                answer: None,
+            },
+        })
+    };
+    let mut reply = loop {
+        if let Some(reply) = control.change_stack(&request.stack, plan).await? {
+            break reply;
+        }
+    };
     if !request.dry_run {
         reply.data.clear();
         await_switch(control, request.level, &request.stack, reply.release).await?;

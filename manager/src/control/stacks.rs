@@ -224,6 +224,13 @@ pub async fn remove(
             control
                 .remarks()
                 .extend(clones::on_removal(state, &request, &mut ops, now));
+            if let Some(kept) = deploy::removed_stack::keep(state, &request.stack, now) {
+                ops.push(kept);
+                control.remarks().extend([api::message!(
+                    "The releases of stack {} are kept for two days.", request.stack;
+                    "To bring it back: {command}" => stack_rollback(&request.stack)
+                )]);
+            }
             Ok(Change { ops, answer })
         })
         .await

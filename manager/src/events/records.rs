@@ -33,6 +33,7 @@ pub(super) fn describe(
         RecordKind::StackClone => clone(content(old), content(new)?),
         RecordKind::Issuer
         | RecordKind::KeptPolicy
+        | RecordKind::RemovedStack
         | RecordKind::DataChange
         | RecordKind::KeptCopy => None,
         RecordKind::Release => return release(content(old), content(new)?),

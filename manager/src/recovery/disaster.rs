@@ -130,6 +130,7 @@ impl Restored {
             RecordKind::DnsZone,
             RecordKind::StackSource,
             RecordKind::KeptPolicy,
+            RecordKind::RemovedStack,
         ];
         (tables.records).retain(|record| !outward.contains(&record.body.kind()));
         Ok(names)

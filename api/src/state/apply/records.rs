@@ -13,7 +13,12 @@ impl Run<'_> {
             old.unwrap_or_default().revision,
             record.meta.revision,
         )?;
+        let created_at = record.meta.created_at;
         record.meta = old.map_or_else(|| self.new_meta(), |old| self.changed_meta(old));
+        // The releases of a removed stack return with their times.
+        if old.is_none() && key.kind == RecordKind::Release && created_at.0 > 0 {
+            record.meta.created_at = created_at;
+        }
         let event = self.state.set_record(key, Some(Arc::new(record)));
         self.events.push(event);
         Ok(())

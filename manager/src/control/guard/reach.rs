@@ -78,7 +78,7 @@ impl<'a> Reach<'a> {
             // No mount, policy or limit of a service is in these.
             RecordKind::RouteSettings | RecordKind::Certificate | RecordKind::Issuer => {}
             RecordKind::Account | RecordKind::Alert | RecordKind::DnsZone => {}
-            RecordKind::KeptCopy | RecordKind::StackClone => {}
+            RecordKind::KeptCopy | RecordKind::StackClone | RecordKind::RemovedStack => {}
         }
     }
 

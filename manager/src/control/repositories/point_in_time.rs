@@ -192,15 +192,16 @@ pub(in crate::control) async fn of_volume(
 /// last snapshot before it of each other volume.
 pub(in crate::control) async fn of_stack(
     control: &Control,
+    state: &State,
     stack: &str,
     to: Option<u32>,
     at: i64,
 ) -> Result<(u32, Vec<ReleaseData>), Status> {
-    let (state, mut data) = (control.read(State::clone).await?, Vec::new());
-    lookup::releases(&state, stack)?;
+    let mut data = Vec::new();
+    lookup::releases(state, stack)?;
     let release = match to {
-        Some(number) => lookup::release(&state, stack, number)?,
-        None => restore_point::running_at(&state, stack, Timestamp(at)).ok_or_else(|| {
+        Some(number) => lookup::release(state, stack, number)?,
+        None => restore_point::running_at(state, stack, Timestamp(at)).ok_or_else(|| {
             Refusal::first(message!(
                 "stack {stack} keeps no release that ran at {}", format_timestamp(at);
                 "choose a later time, or one of {command} with --to" => stack_history(stack)
@@ -209,7 +210,7 @@ pub(in crate::control) async fn of_stack(
     };
     for name in restore_point::written_by(release) {
         data.extend(
-            of_volume(control, &state, &name, at)
+            of_volume(control, state, &name, at)
                 .await?
                 .map(|(data, _)| data),
         );

@@ -108,7 +108,10 @@ pub fn needed(state: &State) -> Needed {
         .chain(tasks().map(|task| task.service))
         .chain(left.iter().map(|it| it.service))
         .collect();
-    let of_services = state.kept_specs().map(|spec| &spec.template);
+    let of_services = state
+        .kept_specs()
+        .chain(state.removed_specs())
+        .map(|spec| &spec.template);
     let templates =
         of_services.chain(tasks().filter_map(|task| state.template(task).map(AsRef::as_ref)));
     let digests: BTreeSet<&str> = templates

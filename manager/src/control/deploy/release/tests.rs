@@ -100,6 +100,37 @@ fn ten_releases_and_the_last_that_worked_are_kept_with_their_secrets() {
 }
 
 #[test]
+fn a_removed_stack_returns_with_its_releases_and_secrets_for_two_days() {
+    use super::super::removed_stack::{keep, revive};
+    let mut state = cluster();
+    for (version, replicas) in [(1, 0), (2, 0), (3, 1)] {
+        deploy(&mut state, &file(version, replicas, &["web"]));
+    }
+    let (mut removal, _) = crate::control::removal(&state, "shop").unwrap();
+    removal.extend(keep(&state, "shop", NOW));
+    commit(&mut state, (removal, DeployStackReply::default()));
+    assert!(state.payloads().is_empty());
+    let removed = state.record::<RemovedStack>("shop").unwrap();
+    let first_at = removed.content.releases[2].created_at;
+    let [soon, late] = [47, 49].map(|hours| removed.meta.updated_at.plus_ms(hours * 3_600_000));
+    assert_eq!(garbage_collection::all(&state, soon), []);
+    assert_eq!(
+        garbage_collection::all(&state, late),
+        [Op::remove_record::<RemovedStack>("shop")]
+    );
+
+    let (_, mut state) = revive(&state, "shop", soon).unwrap();
+    assert_eq!(
+        state.releases("shop").next_back().unwrap().meta.created_at,
+        first_at
+    );
+    assert_eq!(roll_back(&mut state, None).unwrap().restores, Some(2));
+    let file = &service(&state, "shop_web").spec.template.payloads[0];
+    assert_eq!(state.payloads()[&file.payload].spec.data.as_bytes(), b"2");
+    assert_eq!(revive(&state, "shop", soon).unwrap().0, []);
+}
+
+#[test]
 fn each_further_rollback_goes_further_back() {
     let mut state = cluster();
     for version in 1..=3 {

@@ -142,6 +142,7 @@ fn a_wildcard_gets_its_certificate_and_its_records_follow_the_nodes() {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn hosted_providers_a_delegated_challenge_and_an_external_account() {
     with_bind(1, true, |lab, pebble| {
         let (manager, host, address) = (

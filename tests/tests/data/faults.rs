@@ -169,6 +169,7 @@ fn check_rows(client: Shell<'_>) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn the_target_is_killed() {
     on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::KillTarget));
 }

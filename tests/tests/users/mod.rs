@@ -340,6 +340,7 @@ fn each_role_gets_only_its_part_and_access_ends_at_once() {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn no_call_or_page_shows_a_value_to_a_viewer() {
     run(2, async |lab| {
         sweep::every_call_and_page(lab.node(2), "vic").await

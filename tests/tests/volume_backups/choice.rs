@@ -94,6 +94,7 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn a_lower_keep_frees_a_full_repository() {
     on_own_disks(1, |[node]| {
         node.ok("mkdir /srv/disk; mount -t tmpfs -o size=7m none /srv/disk")?;
@@ -115,6 +116,7 @@ fn a_lower_keep_frees_a_full_repository() {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn the_printed_command_frees_a_repository_that_releases_have_filled() {
     on_own_disks(1, |[node]| {
         node.ok("mkdir /srv/disk; mount -t tmpfs -o size=5m none /srv/disk")?;

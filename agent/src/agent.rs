@@ -414,6 +414,7 @@ impl Agent {
             .retention()
             .set(api::model::Retained::default());
         self.node.history.remove().await;
+        self.node.instants.discard_all().await;
         if let Err(error) = self.node.overlay.purge().await {
             problems.push(error.to_string());
         }

@@ -65,7 +65,7 @@ fn a_local_copy_serves_the_next_backup_only_while_half_of_the_disk_is_free() {
         let save = |text: &str| {
             node.ok(&format!(
                 "c exec s_db sh -c 'echo {text} >/data/file; touch -d 2020-01-01 /data/file'
-                c volume backup s_data >/dev/null; stat -c %i {VOLUMES}/.staging/*/data/file"
+                c volume backup s_data >/dev/null 2>&1; stat -c %i {VOLUMES}/.staging/*/data/file"
             ))
         };
         anyhow::ensure!(save("one")? == save("two")?, "the copy is new");

@@ -266,6 +266,14 @@ impl Instants {
         stagings.iter_mut().for_each(Staging::discard);
     }
 
+    /// Deletes all unused staging folders, because no collector runs outside a cluster.
+    pub async fn discard_all(&self) {
+        let unused = self.area.unused();
+        let remove = move || unused.iter().for_each(|(dir, _lock)| staging::remove(dir));
+        // Fails only after a panic.
+        let _ = tokio::task::spawn_blocking(remove).await;
+    }
+
     /// Runs the last commands of copies that a crash has interrupted, and deletes the staging folders that are no longer
     /// needed. The work continues in the background.
     pub fn collect(&self) {

@@ -216,7 +216,7 @@ fn has_room(dir: &Path) -> bool {
     volume_data::is_half_empty(dir).unwrap_or(false)
 }
 
-fn remove(dir: &Path) {
+pub(super) fn remove(dir: &Path) {
     // The index goes first: it must never describe a copy that is partly deleted.
     let removed = match fs::remove_file(dir.join("index")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

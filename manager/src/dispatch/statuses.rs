@@ -17,6 +17,8 @@ use tonic::Status;
 const GATHER: Duration = Duration::from_millis(5);
 /// Maximum number of statuses in one transaction.
 const MOST: usize = 1_000;
+/// Number of one node's reports that ends a batch. Its session's queue must hold their acknowledgements.
+const NODE_REPORTS_MAX: usize = 32;
 /// Pause before a transaction that found no quorum is retried.
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -62,8 +64,13 @@ pub async fn run(handle: Handle, mut reports: mpsc::Receiver<Report>, stop: Canc
         loop {
             handle.read(|state| burst.add(state, report.node, &report.statuses));
             count += report.statuses.len();
+            let is_flood = gathered
+                .iter()
+                .filter(|other: &&Report| other.node == report.node)
+                .count()
+                >= NODE_REPORTS_MAX;
             gathered.push(report);
-            if count >= MOST {
+            if count >= MOST || is_flood {
                 break;
             }
             let next = timeout_at(start + GATHER + burst.delay(), reports.recv());

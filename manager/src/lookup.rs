@@ -102,7 +102,7 @@ pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
         && !state.stacks().contains_key(name)
     {
         return Err(Refusal::not_found(
-            message!("no stack {name:?}: it was removed"; "{command} brings it back" => stack_rollback(name)),
+            message!("no stack {name:?}: it was removed"; "an admin brings it back with {command}" => stack_rollback(name)),
         ));
     }
     let lookup = state

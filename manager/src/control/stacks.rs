@@ -6,7 +6,8 @@ use super::{Change, Control, actor, clones, deploy, lookup, releases, sources};
 use crate::refusal::Refusal;
 use crate::sources::handover;
 use api::model::{
-    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, ServiceMode, StackClone, StackSource, StackSpec,
+    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, RemovedStack, ServiceMode, StackClone, StackSource,
+    StackSpec,
 };
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
@@ -227,9 +228,12 @@ pub async fn remove(
             if let Some(kept) = deploy::removed_stack::keep(state, &request.stack, now) {
                 ops.push(kept);
                 control.remarks().extend([api::message!(
-                    "The releases of stack {} are kept for two days.", request.stack;
+                    "The releases of stack {} are kept for two days, but a prune removes their images.", request.stack;
                     "To bring it back: {command}" => stack_rollback(&request.stack)
                 )]);
+            } else if state.record::<RemovedStack>(&request.stack).is_some() {
+                // A rollback must not bring back an earlier stack of this name.
+                ops.push(Op::remove_record::<RemovedStack>(&request.stack));
             }
             Ok(Change { ops, answer })
         })

@@ -33,7 +33,17 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
             .filter(|task| counts(task))
     };
     if begun().next().is_none() {
-        return dependencies.find(|on| !is_met(state, on, false));
+        // A job that a rollback skips has waited for nothing.
+        let skipped = dependencies
+            .clone()
+            .filter_map(|on| state.service_by_name(&on.service))
+            .filter(|job| job.is_skipped());
+        let further = skipped
+            .flat_map(|job| &job.spec.depends_on)
+            .filter(|on| on.condition != DependencyCondition::Completed);
+        return dependencies
+            .chain(further)
+            .find(|on| !is_met(state, on, false));
     }
     let is_rollback = service
         .update

@@ -63,7 +63,6 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         images: services()
             .flat_map(|service| startable_specs(state, service))
             .chain(state.released_specs())
-            .chain(state.removed_specs())
             .map(|spec| &spec.template.container)
             .flat_map(|container| [Some(image_key(container).into()), variant_key(container)])
             .flatten()

@@ -136,6 +136,11 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             act(cluster, Action::Release(Release::Good), None)
         }
         Action::SwitchEncryption => encryption::switch(cluster),
+        Action::Revive => {
+            cluster.insist("stack rm shop")?;
+            // Only once, because a second rollback would go further back.
+            cluster.ok("stack rollback --timeout 90 shop").map(drop)
+        }
         Action::Undelete => {
             let home = cluster.node(Place::Home(Store::Db))?.name();
             cluster.insist("stack rm shop")?;

@@ -62,6 +62,8 @@ pub enum Action {
     Redeploy,
     /// Removes the stack and a volume, brings the volume back from the bin, and deploys again.
     Undelete,
+    /// Removes the stack, and brings it back with a rollback.
+    Revive,
     /// Turns the encryption between nodes off, or on again.
     SwitchEncryption,
     FollowCures,
@@ -140,7 +142,12 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::RestoreAt, Action::RollbackAt, Action::Burn],
         vec![Action::Clone, Action::Rehearse],
         vec![Action::Promote],
-        vec![Action::Prune, Action::Redeploy, Action::Undelete],
+        vec![
+            Action::Prune,
+            Action::Redeploy,
+            Action::Undelete,
+            Action::Revive,
+        ],
         vec![Action::FollowCures],
         vec![Action::SwitchEncryption],
         PLACES.map(Action::Replace).into(),
@@ -241,6 +248,7 @@ impl fmt::Display for Action {
             Self::RebootAll => write!(f, "reboot-all"),
             Self::Promote => write!(f, "promote"),
             Self::Prune => write!(f, "prune"),
+            Self::Revive => write!(f, "revive"),
             Self::Undelete => write!(f, "undelete"),
             Self::SwitchEncryption => write!(f, "switch-encryption"),
             Self::Redeploy => write!(f, "redeploy"),

@@ -89,7 +89,7 @@ pub(super) fn policy<'a>(state: &'a State, stack: &str, volume: &str) -> Option<
 }
 
 /// Names the volumes for which another stack has a different policy.
-fn conflicts(state: &State, stack: &str) -> Vec<String> {
+pub(super) fn conflicts(state: &State, stack: &str) -> Vec<String> {
     let Some(own) = state.stacks().get(stack) else {
         return Vec::new();
     };

@@ -123,7 +123,7 @@ impl Plan {
     }
 
     /// Returns the end of a release that is still preparing, and a release for changes by other commands.
-    fn earlier_records(&self, before: &State, stack: &str) -> Vec<Release> {
+    pub(super) fn earlier_records(&self, before: &State, stack: &str) -> Vec<Release> {
         let newest = before.releases(stack).next().map(|it| it.content);
         let given_up = newest.filter(|it| !it.is_applied()).map(|it| Release {
             is_final: true,

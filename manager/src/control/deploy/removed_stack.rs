@@ -3,7 +3,6 @@
 //! The stack first returns without services, in a transaction of its own. The rollback is then an ordinary one.
 
 use super::{Plan, networks_of_stack, payloads_of_stack};
-use crate::control::size_limit;
 use crate::refusal::Refusal;
 use api::model::{
     DatedRelease, LEVEL_0_5, Meta, Record, RecordContent, Release, ReleaseResult, RemovedStack,
@@ -13,22 +12,44 @@ use api::state::{Op, State};
 use api::{message, proto};
 use prost::Message;
 use scheduler::releases::closed;
+use std::collections::BTreeMap;
 
 /// Half of the largest transaction.
 const BYTES_MAX: usize = 4 << 20;
 
 /// Returns the operation that keeps a stack which is about to be removed, unless it is a copy, has never worked or is too large.
 pub fn keep(state: &State, name: &str, at: Timestamp) -> Option<Op> {
-    let releases = Vec::from_iter(state.releases(name).map(|stored| {
-        let mut release =
-            closed(state, stored.content, at).unwrap_or_else(|| stored.content.clone());
+    let dated = |created_at, release: Release| {
+        (
+            release.number,
+            DatedRelease {
+                created_at,
+                release,
+            },
+        )
+    };
+    let stored = state.releases(name).map(|stored| {
+        dated(
+            stored.meta.created_at,
+            closed(state, stored.content, at).unwrap_or_else(|| stored.content.clone()),
+        )
+    });
+    // Changes by other commands become a release, as before a deploy.
+    let by_hand = Plan::new(state, at, false)
+        .earlier_records(state, name)
+        .into_iter()
+        .filter(Release::is_applied);
+    let numbered = BTreeMap::from_iter(stored.chain(by_hand.map(|release| dated(at, release))));
+    let mut releases = Vec::from_iter(numbered.into_values().rev());
+    for (newer, DatedRelease { release, .. }) in releases.iter_mut().enumerate() {
+        // A rollback would take it for the release that worked last.
+        if newer == 0 && release.result == ReleaseResult::Replaced {
+            (release.result, release.reason) =
+                (ReleaseResult::Failed, message!("the stack was removed"));
+        }
         release.is_final |= release.is_open();
         release.leaving.clear();
-        DatedRelease {
-            created_at: stored.meta.created_at,
-            release,
-        }
-    }));
+    }
     let has_worked = releases
         .iter()
         .any(|dated| dated.release.result == ReleaseResult::Succeeded);
@@ -46,9 +67,7 @@ pub fn keep(state: &State, name: &str, at: Timestamp) -> Option<Op> {
         releases,
     };
     let fits = proto::RemovedStack::from(&removed).encoded_len() <= BYTES_MAX;
-    // A removal must work in a state that is full.
-    Some(state.put_record(name, removed))
-        .filter(|op| fits && size_limit::check(state, std::slice::from_ref(op)).is_ok())
+    fits.then(|| state.put_record(name, removed))
 }
 
 /// Returns the transaction that brings a removed stack back without its services, and the state after it. The transaction is
@@ -82,6 +101,11 @@ pub fn revive(state: &State, name: &str, at: Timestamp) -> Result<(Vec<Op>, Stat
     };
     plan.stack(&empty);
     plan.removals(&empty, false);
+    plan.problems.extend(
+        super::policies::conflicts(&plan.state, name)
+            .into_iter()
+            .map(Into::into),
+    );
     for network in networks
         .iter()
         .filter(|network| !state.networks().contains_key(&network.id))

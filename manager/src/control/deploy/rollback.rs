@@ -8,8 +8,9 @@ use crate::control::{images, lookup};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::Reason;
 use api::model::{
-    LEVEL_0_5, PayloadId, PayloadKey, Release, ReleaseData, ReleaseResult, Route, ServiceId,
-    ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus, short_snapshot,
+    LEVEL_0_5, Message, PayloadId, PayloadKey, Release, ReleaseData, ReleaseResult, Route,
+    ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus, is_folder,
+    short_snapshot,
 };
 use api::proto::{DeployStackReply, SettingChange, StackChange, stack_change::Action};
 use api::state::{Op, State};
@@ -78,6 +79,10 @@ pub fn rollback(
         let note = format!("release {} failed: {}", release.number, release.reason);
         plan.reply.add_remark(note);
     }
+    if state.services_of_stack(name).next().is_none() {
+        plan.reply
+            .add_remarks(missing_volumes(state, release, &data));
+    }
     let stack = plan.restored(release, request.with_data);
     plan.roll_back(
         state,
@@ -118,6 +123,23 @@ pub fn rollback(
     changes.extend(data_changes(&data, &plan.reply.kept_data));
     plan.reply.changes = changes;
     Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
+}
+
+/// Warns about each volume that has gone since its stack was removed, and that the rollback doesn't restore.
+fn missing_volumes(state: &State, release: &Release, restored: &[ReleaseData]) -> Vec<Message> {
+    let observed = scheduler::volumes::observe(state);
+    let missing = restore_point::written_by(release)
+        .into_iter()
+        .filter(|name| {
+            !is_folder(name)
+                && restored.iter().all(|data| data.volume != *name)
+                && observed
+                    .volumes
+                    .get(name)
+                    .is_none_or(|volume| volume.copies.is_empty())
+        });
+    let warn = |name| warning!("no node has volume {name}, so it starts empty"; "{command} lists the backups" => volume_snapshots(None));
+    missing.map(warn).collect()
 }
 
 /// Returns the volumes of a rollback with data, for its plan.

@@ -131,6 +131,26 @@ fn a_removed_stack_returns_with_its_releases_and_secrets_for_two_days() {
 }
 
 #[test]
+fn a_removed_stack_returns_with_a_change_by_hand() {
+    use super::super::removed_stack::{keep, revive};
+    let mut state = cluster();
+    deploy(&mut state, &file(1, 0, &["web"]));
+    let changed = &file(2, 0, &["web"]).services["shop_web"];
+    let revision = service(&state, "shop_web").meta.revision;
+    let ops = crate::control::single(&state, changed, Some(revision), NOW, rand::random);
+    apply(&mut state, ops.unwrap());
+    let (mut removal, _) = crate::control::removal(&state, "shop").unwrap();
+    removal.extend(keep(&state, "shop", NOW));
+    commit(&mut state, (removal, DeployStackReply::default()));
+    let (_, mut state) = revive(&state, "shop", NOW).unwrap();
+    roll_back(&mut state, None).unwrap();
+    assert_eq!(
+        service(&state, "shop_web").spec.template.container.image,
+        "app:2"
+    );
+}
+
+#[test]
 fn each_further_rollback_goes_further_back() {
     let mut state = cluster();
     for version in 1..=3 {

@@ -147,3 +147,35 @@ impl Cli {
             .unwrap_or_else(|| self.run_dir.join("clusterd.sock"))
     }
 }
+
+#[cfg(test)]
+#[path = "../../tests/src/manual.rs"]
+mod manual;
+
+#[cfg(test)]
+#[test]
+fn the_manual_lists_the_settings() {
+    let command = <Cli as clap::CommandFactory>::command();
+    let rows = command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set())
+        .filter_map(|arg| {
+            let default = Vec::from_iter(
+                arg.get_default_values()
+                    .iter()
+                    .map(|value| format!(" [default: {}]", value.display())),
+            );
+            Some(format!(
+                "| `--{}` | `{}` | {}{} |",
+                arg.get_long()?,
+                arg.get_env()?.display(),
+                arg.get_help()?,
+                default.concat()
+            ))
+        });
+    manual::check_table(
+        "guides/install.md",
+        "| Option | Variable | Meaning |",
+        &Vec::from_iter(rows),
+    );
+}

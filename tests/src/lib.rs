@@ -6,6 +6,7 @@ pub mod capture;
 pub mod failovers;
 pub mod git;
 pub mod machines;
+pub mod manual;
 pub mod operate;
 pub mod requests;
 pub mod s3;

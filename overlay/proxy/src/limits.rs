@@ -87,3 +87,43 @@ impl Default for Limits {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "../../../tests/src/manual.rs"]
+mod manual;
+
+#[cfg(test)]
+#[test]
+fn the_manual_lists_the_limits() {
+    // Routes can change the skipped ones, except `failing`, and reference/routes.md explains them.
+    #[rustfmt::skip]
+    let Limits {
+        connections, connections_per_address, requests, requests_per_address, waiting_per_route, cancellations, wrong_passwords,
+        records, first_request, next_request, stall, connect, drain_idle, drain, wait: _, response: _, silence: _, failing: _,
+    } = Limits::default();
+    let (head, buffer, replay, window) = (
+        HEAD_BYTES_MAX >> 10,
+        BUFFER_BYTES_MAX >> 10,
+        REPLAY_BYTES_MAX >> 10,
+        STREAM_WINDOW_BYTES >> 10,
+    );
+    let rows = format!(
+        "| Head of a request; of a response | {head} KiB; {buffer} KiB. In HTTP/1, {FIELDS_MAX} fields | 431; 502 |
+| Connections | {connections}; {connections_per_address} per address | wait in the listener's queue; closed |
+| Requests in progress | {requests}; {requests_per_address} per address | 503 |
+| Waiting requests | {waiting_per_route} per route, or more while up to {} are in progress | 503, or 502 if connections failed |
+| Handshake and first head | {first_request:?} | closed |
+| Next head | {next_request:?}; in a drain {drain_idle:?} | closed |
+| Pause of a client in a request's body, except in gRPC; in a response | {stall:?} | 408; closed, or the stream is reset |
+| Buffers | {buffer} KiB per direction, and {replay} KiB of a body for retries | the sender waits; no retry |
+| HTTP/2 streams of a connection | {STREAMS_MAX}, with windows of {window} KiB | refused |
+| Cancelled requests of a connection | {cancellations} in 10s | closed |
+| Connecting to a back end | {connect:?} | the next one |
+| Wrong passwords of an address | {wrong_passwords}, then one a second | 429 |
+| Responses being compressed | {COMPRESSIONS_MAX} | sent as they are |
+| Drain | {drain:?} | closed |
+| Records of requests, without queries | {records} | the oldest is replaced |",
+        requests / 2
+    );
+    manual::check_table("design/proxy.md", "| Limit | Value | Beyond it |", &[rows]);
+}

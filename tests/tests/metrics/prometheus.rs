@@ -148,15 +148,43 @@ fn names(text: &str) -> BTreeSet<&str> {
     names.map(family).collect()
 }
 
+/// Returns the manual's row for each metric of some scrapes.
+fn manual_rows(scrapes: &str) -> Vec<String> {
+    let row = |family: &str| {
+        let mut lines = family.lines();
+        let (name, help) = lines.next()?.split_once(' ')?;
+        let kind = if lines.next()?.ends_with("histogram") {
+            " A histogram."
+        } else {
+            ""
+        };
+        let pairs = lines
+            .next()?
+            .split_once('{')
+            .unwrap_or_default()
+            .1
+            .split("\",");
+        let labels = pairs
+            .filter_map(|pair| Some(pair.split_once('=')?.0))
+            .filter(|label| *label != "le");
+        Some(format!(
+            "| `{name}` | {} | {help}{kind} |",
+            Vec::from_iter(labels).join(", ")
+        ))
+    };
+    Vec::from_iter(BTreeSet::from_iter(
+        scrapes.split("# HELP ").filter_map(row),
+    ))
+}
+
 fn check_docs(lab: &Lab, prometheus: &Prometheus<'_>) -> Result<()> {
     let all = lab.nodes().map(|node| checked_metrics(Shell(node)));
     let all = all.collect::<Result<Vec<_>>>()?.join("\n");
-    let (exported, page) = (names(&all), doc("reference/metrics.md")?);
-    let documented = names(&page);
-    let different: Vec<_> = exported.symmetric_difference(&documented).collect();
-    ensure!(
-        different.is_empty(),
-        "only exported, or only in metrics.md: {different:?}"
+    let exported = names(&all);
+    cluster_tests::manual::check_table(
+        "reference/metrics.md",
+        "| Metric | Labels | Meaning |",
+        &manual_rows(&all),
     );
     let (rules, dashboard) = (doc("prometheus-rules.yml")?, doc("grafana-dashboard.json")?);
     for named in [names(&rules), names(&dashboard)] {

@@ -7,6 +7,7 @@ pub mod failovers;
 pub mod git;
 pub mod machines;
 pub mod manual;
+pub mod notes;
 pub mod operate;
 pub mod requests;
 pub mod s3;

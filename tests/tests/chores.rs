@@ -2,11 +2,10 @@
 
 use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::notes::{self, COMPOSE_FILE, side};
 use cluster_tests::paths;
 
 const PAGE: &str = include_str!("../../docs/guides/chores.md");
-const PRODUCTION: &str = include_str!("../../vagrant/examples/production.yml");
-const SITE_URL: &str = "select option_value from wp_options where option_name = 'siteurl'";
 
 /// One section of the guide, and the node on which its commands run.
 struct Chore<'a> {
@@ -49,14 +48,6 @@ impl<'a> Chore<'a> {
     }
 }
 
-/// Returns the text before (`-`) or after (`+`) a diff.
-fn side(diff: &str, sign: char) -> String {
-    let lines = diff.split_inclusive('\n');
-    lines
-        .filter_map(|line| line.strip_prefix([' ', sign]))
-        .collect()
-}
-
 fn write(node: Shell<'_>, name: &str, text: &str) -> Result<()> {
     node.ok(&format!("cat >{name} <<'END'\n{text}\nEND"))
         .map(drop)
@@ -77,27 +68,26 @@ fn prepare(node: Shell<'_>, images: &[&str]) -> Result<()> {
     }
     node.ok("echo 'correct horse battery' >pass
         c repository create --passphrase-file pass offsite /srv/backups
-        for name in DB_PASSWORD DB_ROOT_PASSWORD; do echo $name=$(openssl rand -hex 20); done >.env")
-    .map(drop)
+        echo DB_PASSWORD=$(openssl rand -hex 20) >.env")
+        .map(drop)
 }
 
-/// Returns a command that requests a page as a browser does, and prints the response with its head.
-fn browse(stack: &str, page: &str) -> String {
+/// Returns a command that requests the page as a browser does, and prints the response with its head.
+fn browse(stack: &str) -> String {
     let host = format!("{stack}.example.com");
     format!(
-        "curl -ksSi -m 60 -H 'Accept: text/html' --resolve {host}:443:127.0.0.1 'https://{host}/{page}'"
+        "curl -ksSi -m 60 -H 'Accept: text/html' --resolve {host}:443:127.0.0.1 'https://{host}/'"
     )
 }
 
-/// Waits until production shows the title from its database.
-fn sees_blog(node: Shell<'_>) -> Result<()> {
-    node.prints_soon(&browse("blog", "wp-login.php"), "Chores")
+/// Waits until production shows the note from its database.
+fn sees_notes(node: Shell<'_>) -> Result<()> {
+    node.prints_soon(&browse("notes"), "Chores")
 }
 
 fn sql(node: Shell<'_>, stack: &str, statement: &str) -> Result<String> {
-    let client = r#"mariadb -h 127.0.0.1 -u wordpress -p"$MYSQL_PASSWORD" wordpress -Ne "$0""#;
     node.ok(&format!(
-        "c exec {stack}_db sh -c '{client}' \"{statement}\""
+        "c exec {stack}_db psql -U postgres -Atc \"{statement}\""
     ))
 }
 
@@ -109,79 +99,58 @@ fn running(node: Shell<'_>, service: &str, field: &str) -> Result<String> {
     ))
 }
 
-fn blog_tasks(node: Shell<'_>) -> Result<String> {
-    Ok(running(node, "blog_web", "id")? + &running(node, "blog_db", "id")?)
+fn notes_tasks(node: Shell<'_>) -> Result<String> {
+    Ok(running(node, "notes_web", "id")? + &running(node, "notes_db", "id")?)
 }
 
-/// Deploys the stack of the production guide, with a site, an uploaded file and backups.
-fn deploy_blog(node: Shell<'_>) -> Result<()> {
-    prepare(node, &["wordpress", "mariadb"])?;
-    write(node, "production.yml", PRODUCTION)?;
-    node.ok("c tag wordpress wordpress:php8.3; c deploy -c production.yml blog")?;
-    let install = format!(
-        "{} -d weblog_title=Chores -d user_name=admin -d admin_password=horse -d admin_password2=horse \
-         -d admin_email=ops@example.com | grep -E 'Success|Already Installed' && echo finished",
-        browse("blog", "wp-admin/install.php?step=2")
-    );
-    node.prints_soon(&install, "finished")?;
-    node.ok("c exec blog_web sh -c 'echo photo >/var/www/html/upload'")?;
-    for volume in ["blog_db", "blog_files"] {
-        // The first scheduled backup may be in progress.
-        node.prints_soon(&format!("c volume backup {volume}"), "Snapshot")?;
-    }
-    sees_blog(node)
+/// Deploys the stack of the production guide, with a note.
+fn deploy_notes(node: Shell<'_>) -> Result<()> {
+    prepare(node, &[])?;
+    node.ok(&notes::load_images()?)?;
+    node.ok(&format!(
+        "cp '{}'/* .; echo COMPOSE_PROJECT_NAME=notes >>.env; c deploy",
+        notes::FOLDER
+    ))?;
+    sql(node, "notes", "insert into notes (text) values ('Chores')")?;
+    sees_notes(node)
 }
 
 #[test]
 #[ignore = "long: make test-long"]
 fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
     in_lab(1, |[node, _]| {
-        deploy_blog(node)?;
-        let (tasks, url) = (blog_tasks(node)?, sql(node, "blog", SITE_URL)?);
+        deploy_notes(node)?;
+        let tasks = notes_tasks(node)?;
         let chore = Chore::new(node, "Make a staging copy")?;
-        let [clone, rename, remove] = chore.blocks()?;
-        let create = [
-            clone.concat().replace("198.51.100.7", "127.0.0.1"),
-            rename.concat(),
-        ];
-        node.fails(
-            "c deploy -c production.yml staging",
-            "belongs to service blog_web",
-        )?;
+        let [clone, remove] = chore.blocks()?;
+        let create = [clone.concat().replace("198.51.100.7", "127.0.0.1")];
+        node.fails("c deploy staging", "belongs to service notes_web")?;
 
         chore.follow(&create)?;
-        same(
-            &sql(node, "staging", SITE_URL)?,
-            "https://staging.example.com",
-        )?;
-        node.prints("c exec staging_web cat /var/www/html/upload", "photo")?;
-        let login = browse("staging", "wp-login.php");
-        node.prints_soon(&login, "https://staging.example.com/wp-login.php")?;
+        let page = browse("staging");
+        node.prints_soon(&page, "Chores")?;
         node.prints(
-            &login.replace("127.0.0.1", &node.0.address().to_string()),
+            &page.replace("127.0.0.1", &node.0.address().to_string()),
             "not allowed",
         )?;
         node.fails(
-            "c exec staging_web busybox nc -w 2 $(c exec blog_db hostname -i) 3306",
+            "c exec staging_db busybox nc -w 2 $(c exec notes_db hostname -i) 5432",
             "unreachable",
         )?;
         let filter = r#"[.[] | select(.nodes[] | .backup.next_at or .standbys[0]).name] | unique | join(" ")"#;
         let protected = node.ok(&format!("c volume ls --format json | jq -r '{filter}'"))?;
-        same(&protected, "blog_db blog_files")?;
+        same(&protected, "notes_db")?;
 
-        sql(node, "staging", "drop table wp_options")?;
-        node.ok("c exec staging_web rm /var/www/html/upload")?;
+        sql(node, "staging", "drop table notes")?;
         chore.follow(&remove)?;
         chore.follow(&create)?;
-        node.prints("c exec staging_web cat /var/www/html/upload", "photo")?;
+        node.prints_soon(&page, "Chores")?;
 
-        node.prints_soon("c doctor | grep -c 'was proven'", "2")?;
-        same(&blog_tasks(node)?, &tasks)?;
-        same(&sql(node, "blog", SITE_URL)?, &url)?;
-        node.prints("c exec blog_web cat /var/www/html/upload", "photo")?;
+        node.prints_soon("c doctor || true", "was proven")?;
+        same(&notes_tasks(node)?, &tasks)?;
         let snapshots = node.ok("c volume snapshots --format json")?;
         ensure!(!snapshots.contains("staging"), "{snapshots}");
-        sees_blog(node)
+        sees_notes(node)
     });
 }
 
@@ -240,15 +209,14 @@ fn postgresql_moves_to_a_new_volume_by_a_dump_and_returns_by_a_rollback() {
 #[ignore = "long: make test-long"]
 fn a_new_database_password_works_and_the_old_one_is_refused() {
     in_lab(1, |[node, _]| {
-        deploy_blog(node)?;
+        deploy_notes(node)?;
         let chore = Chore::new(node, "Change the database password")?;
         let [change] = chore.blocks()?;
         chore.follow(&change)?;
-        sees_blog(node)?;
-        let login =
-            r#"c exec blog_db mariadb -h 127.0.0.1 -u wordpress -p"$DB_PASSWORD" -e 'select 1'"#;
+        sees_notes(node)?;
+        let login = r#"c exec notes_db psql "postgres://postgres:$DB_PASSWORD@db" -c 'select 1'"#;
         node.ok(&format!(". ./.env; {login}"))?;
-        node.fails(&format!(". ./.env.old; {login}"), "Access denied")
+        node.fails(&format!(". ./.env.old; {login}"), "authentication failed")
     });
 }
 
@@ -256,36 +224,35 @@ fn a_new_database_password_works_and_the_old_one_is_refused() {
 #[ignore = "long: make test-long"]
 fn visitors_get_the_maintenance_page_and_a_drain_keeps_the_site_up() {
     in_lab(1, |[node, _]| {
-        deploy_blog(node)?;
+        deploy_notes(node)?;
         let chore = Chore::new(node, "Take the site or a node down")?;
         let [page, stop, start, drain, activate] = chore.blocks()?;
         chore.follow(&page)?;
-        let mut file = PRODUCTION.to_owned();
+        let mut file = COMPOSE_FILE.to_owned();
         for diff in chore.fenced("diff") {
             let before = side(diff, '-');
             contains(&file, &[before.as_str()])?;
             file = file.replace(&before, &side(diff, '+'));
         }
-        write(node, "production.yml", &file)?;
-        let database = running(node, "blog_db", "id")?;
+        write(node, "compose.yml", &file)?;
+        let database = running(node, "notes_db", "id")?;
         chore.follow(&stop)?;
-        let response = node.ok(&browse("blog", "wp-login.php"))?;
+        let response = node.ok(&browse("notes"))?;
         contains(&response, &[" 503", "<h1>We are back at 14:00 UTC.</h1>"])?;
-        same(&running(node, "blog_db", "id")?, &database)?;
+        same(&running(node, "notes_db", "id")?, &database)?;
         chore.follow(&start)?;
-        sees_blog(node)?;
+        sees_notes(node)?;
 
-        if running(node, "blog_db", "hostname")? != "node2" {
-            node.ok("c volume move blog_db node2")?;
+        if running(node, "notes_db", "hostname")? != "node2" {
+            node.ok("c volume move notes_db node2")?;
         }
         let availability =
             r#"c node ls --format json | jq -r '[.[].spec.availability] | join(" ")'"#;
         chore.follow(&drain)?;
         node.prints(availability, "active drain")?;
-        node.runs_on("blog_db", "node1")?;
-        node.runs_on("blog_web", "node1")?;
-        sees_blog(node)?;
-        node.prints("c exec blog_web cat /var/www/html/upload", "photo")?;
+        node.runs_on("notes_db", "node1")?;
+        node.runs_on("notes_web", "node1")?;
+        sees_notes(node)?;
         chore.follow(&activate)?;
         node.prints(availability, "active active")
     });

@@ -6,7 +6,7 @@ use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::refusal::Refusal;
 use api::model::{
-    LEVEL_0_5, Message, RecordKind, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
+    LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
 };
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
@@ -64,7 +64,7 @@ impl Switch {
 impl Rules for Switch {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
         let due = steps::due(state).filter(|(_, step)| *step == Step::Switch);
-        Due::new(due.map(|(release, _)| Self(release.record_name())))
+        Due::used_by(due.map(|(release, _)| Self(release.record_name())))
     }
 
     fn after(&self, _: &Outcome, _: &mut History, _: u64) -> Next {
@@ -73,8 +73,8 @@ impl Rules for Switch {
 }
 
 impl Work for Switch {
-    fn matters(event: &Event, _: bool) -> bool {
-        matches!(event, Event::Record(key, ..) if key.kind == RecordKind::Release)
+    fn matters(event: &Event, is_used: bool) -> bool {
+        crate::jobs::releases::Job::matters(event, is_used)
     }
 
     async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {

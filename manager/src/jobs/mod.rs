@@ -71,6 +71,15 @@ impl<J> Due<J> {
             is_used: true,
         }
     }
+
+    /// Does the same as [`Self::new`] for a kind that is in use only while it has jobs.
+    pub(crate) fn used_by(jobs: impl IntoIterator<Item = J>) -> Self {
+        let due = Self::new(jobs);
+        Self {
+            is_used: !due.jobs.is_empty(),
+            ..due
+        }
+    }
 }
 
 /// Decision after an attempt of a job.

@@ -9,8 +9,9 @@ use crate::leader::route_trials::try_all;
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
-    BackupKeep, BackupPolicy, FailureCause, LogArchive, NodeId, RELEASES_KEPT, RecordKind, Release,
-    ReleaseData, ReleaseResult, Route, Service, ServiceStage, TaskId, Timestamp, release_text,
+    BackupKeep, BackupPolicy, FailureCause, LogArchive, NodeId, RELEASES_KEPT, Record,
+    RecordContent, RecordKind, Release, ReleaseData, ReleaseResult, Route, Service, ServiceStage,
+    TaskId, Timestamp, release_text,
 };
 use api::proto::{FlushArchiveRequest, PortTrial, VolumeSnapshot};
 use api::state::{Event, Op, State, Transaction};
@@ -47,7 +48,7 @@ pub type Tried<'a> = (&'a Service, &'a Route, PortTrial);
 impl Rules for Job {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
         let due = steps::due(state).filter(|(_, step)| *step != Step::Switch);
-        Due::new(due.map(|(release, step)| Self(release.record_name(), step)))
+        Due::used_by(due.map(|(release, step)| Self(release.record_name(), step)))
     }
 
     /// The release's record decides when a step is given up.
@@ -289,8 +290,10 @@ impl Job {
 }
 
 impl Work for Job {
-    fn matters(event: &Event, _: bool) -> bool {
-        matches!(event, Event::Record(key, ..) if key.kind == RecordKind::Release)
+    /// While no step is due, a release without one changes nothing. The search would take long with many stacks.
+    fn matters(event: &Event, is_used: bool) -> bool {
+        let has_step = |record: &Record| Release::of(&record.body).and_then(steps::next).is_some();
+        matches!(event, Event::Record(key, _, new) if key.kind == RecordKind::Release && (is_used || new.as_deref().is_none_or(has_step)))
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {

@@ -58,12 +58,8 @@ pub fn keep(state: &State, name: &str, at: Timestamp) -> Option<Op> {
     }
     let removed = RemovedStack {
         stack: Stack::clone(state.stacks().get(name)?),
-        networks: networks_of_stack(state, name)
-            .map(|network| api::model::Network::clone(network))
-            .collect(),
-        payloads: payloads_of_stack(state, name)
-            .map(|payload| api::model::Payload::clone(payload))
-            .collect(),
+        networks: networks_of_stack(state, name).cloned().collect(),
+        payloads: payloads_of_stack(state, name).cloned().collect(),
         releases,
     };
     let fits = proto::RemovedStack::from(&removed).encoded_len() <= BYTES_MAX;

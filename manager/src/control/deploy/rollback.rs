@@ -138,7 +138,12 @@ fn missing_volumes(state: &State, release: &Release, restored: &[ReleaseData]) -
                     .get(name)
                     .is_none_or(|volume| volume.copies.is_empty())
         });
-    let warn = |name| warning!("no node has volume {name}, so it starts empty"; "{command} lists the backups" => volume_snapshots(None));
+    let warn = |name| match state.repositories().is_empty() {
+        true => warning!("no node has volume {name}, so it starts empty"),
+        false => {
+            warning!("no node has volume {name}, so it starts empty"; "{command} lists the backups" => volume_snapshots(None))
+        }
+    };
     missing.map(warn).collect()
 }
 

@@ -237,7 +237,18 @@ async fn complete_release() {
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::best()));
     archive.append_dir_all(".", dir.path()).unwrap();
     archive.into_inner().unwrap().finish().unwrap();
-    let state = to_json(&read_tables(&settings).await);
+    let tables = read_tables(&settings).await;
+    for kind in (1..).map_while(|number| api::proto::RecordKind::try_from(number).ok()) {
+        let mut kinds = tables
+            .records
+            .iter()
+            .map(|record| format!("{:?}", record.body.kind()));
+        assert!(
+            kinds.any(|found| found == format!("{kind:?}")),
+            "the store has no {kind:?}"
+        );
+    }
+    let state = to_json(&tables);
     fs::write(release.join("state.json"), format!("{state:#}\n")).unwrap();
     fs::write(release.join("append"), append().encode_to_vec()).unwrap();
     fs::write(release.join("vote"), vote().encode_to_vec()).unwrap();

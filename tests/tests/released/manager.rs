@@ -118,6 +118,7 @@ fn record_release() -> Result<()> {
         clusterctl volume create kept; touch /var/lib/clusterd/volumes/kept/_data/file
         clusterctl volume backup kept; clusterctl volume restore kept; clusterctl volume acknowledge kept
         clusterctl stack clone --expires 365d notes trial
+        clusterctl deploy -c first.yml gone; clusterctl stack rm gone
         clusterctl node demote node2");
     node.run_ok(["sh", "-ec", &script])?;
     // The store must accept writes without a second manager.

@@ -152,6 +152,12 @@ const COMMANDS: &[&str] = &[
     "1: rmi copy:1",
     "1: load -i /srv/copy.tar",
     "1: image prune -f",
+    "1: deploy -c /srv/stack.yml wiki",
+    "1: stack history --format json wiki",
+    "1: stack rm wiki",
+    "1: volume rm wiki_data",
+    "1: volume ls --bin --format json",
+    "1: stack history nothing",
 ];
 
 /// Result of a command: its exit code, and each field of its JSON output with the types of its values.

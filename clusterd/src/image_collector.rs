@@ -31,7 +31,7 @@ fn collect(store: &Store, engine: &Engine, bytes_max: u64) -> images::Result<()>
         grace: GRACE,
         now: SystemTime::now(),
     };
-    let in_use = engine.images_in_use();
+    let in_use = engine.images_to_keep();
     let builds = deploy_builds::collect(store, &in_use)?.removed;
     let cached = store.collect(&in_use, &limit)?.removed;
     let builds = builds

@@ -9,7 +9,7 @@ use crate::{Error, Result};
 use agent::shared::{ContainerNetwork, EtcBase, TaskDir, Volumes};
 use runtime::Runtime;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
@@ -67,11 +67,23 @@ impl Engine {
     /// Returns the images that must not be removed: those of this node's containers and tasks, and of the cluster's services.
     pub fn images_in_use(&self) -> Vec<images::ImageId> {
         let retained = self.volumes().retention().list();
-        let of_services = retained
-            .images
-            .iter()
-            .filter_map(|name| Some(self.parts.images.describe(name).ok()?.id));
-        of_services.chain(self.images_of_containers()).collect()
+        [
+            self.image_ids(&retained.images),
+            self.images_of_containers(),
+        ]
+        .concat()
+    }
+
+    /// Returns the images that a prune or a garbage collection leaves: those in use, and those of removed stacks.
+    pub fn images_to_keep(&self) -> Vec<images::ImageId> {
+        let retained = self.volumes().retention().list();
+        let named = self.image_ids(&(&retained.images | &retained.removed_images));
+        [named, self.images_of_containers()].concat()
+    }
+
+    fn image_ids(&self, names: &BTreeSet<String>) -> Vec<images::ImageId> {
+        let id = |name: &String| Some(self.parts.images.describe(name).ok()?.id);
+        names.iter().filter_map(id).collect()
     }
 
     /// Returns the image of each container and task of this node.

@@ -298,6 +298,9 @@ pub struct Retained {
     pub volumes: BTreeMap<String, RetainedVolume>,
     /// Ids or names of the images of all services and of their previous configurations.
     pub images: BTreeSet<String>,
+    /// Images of removed stacks that can still return, unless a registry has them. No prune removes them, but a user who names
+    /// one may.
+    pub removed_images: BTreeSet<String>,
     /// Sources of binds that the node has to report.
     pub paths: BTreeSet<String>,
     /// Volumes of the services' previous configurations. No prune removes them, but a user who names one may.

@@ -260,7 +260,7 @@ impl State {
         of_services.chain(self.released_specs())
     }
 
-    /// Returns the configurations of removed stacks that can still return. Only their project files are kept for them.
+    /// Returns the configurations of removed stacks that can still return. Their project files and images are kept.
     pub fn removed_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
         let stacks = self.records::<crate::model::RemovedStack>();
         let releases = stacks.flat_map(|stack| &stack.content.releases);

@@ -228,7 +228,7 @@ pub async fn remove(
             if let Some(kept) = deploy::removed_stack::keep(state, &request.stack, now) {
                 ops.push(kept);
                 control.remarks().extend([api::message!(
-                    "The releases of stack {} are kept for two days, but a prune removes their images.", request.stack;
+                    "The releases of stack {} are kept for two days.", request.stack;
                     "To bring it back: {command}" => stack_rollback(&request.stack)
                 )]);
             } else if state.record::<RemovedStack>(&request.stack).is_some() {

@@ -43,7 +43,9 @@ impl RetainedLists {
         match event {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
             Event::Repository(..) => true,
-            Event::Record(key, _, None) => key.kind == RecordKind::Release,
+            Event::Record(key, _, None) => {
+                matches!(key.kind, RecordKind::Release | RecordKind::RemovedStack)
+            }
             Event::Stack(_, Some(old), Some(new)) => old.policies != new.policies,
             // The services of a removed stack count again when it returns.
             Event::Stack(_, None, Some(stack)) => {

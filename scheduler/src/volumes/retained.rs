@@ -67,6 +67,11 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
             .flat_map(|container| [Some(image_key(container).into()), variant_key(container)])
             .flatten()
             .collect(),
+        removed_images: (state.removed_specs())
+            .map(|spec| &spec.template.container)
+            .filter(|container| variant_key(container).is_none())
+            .map(|container| image_key(container).into())
+            .collect(),
         paths: demand
             .paths
             .iter()

@@ -126,9 +126,7 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             complete(cluster, &line, None)
         }
         Action::Prune => {
-            for node in cluster.lab.nodes() {
-                cluster.insist(&format!("image prune --all --force --node {}", node.name()))?;
-            }
+            prune_images(cluster)?;
             complete(cluster, "volume prune --all --force", None)
         }
         Action::Redeploy => {
@@ -138,6 +136,7 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::SwitchEncryption => encryption::switch(cluster),
         Action::Revive => {
             cluster.insist("stack rm shop")?;
+            prune_images(cluster)?;
             // Only once, because a second rollback would go further back.
             cluster.ok("stack rollback --timeout 90 shop").map(drop)
         }
@@ -157,6 +156,13 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::RebootAll => machines::reboot_all(cluster),
         Action::LoseCluster => machines::lose_all(cluster),
     }
+}
+
+fn prune_images(cluster: &mut Cluster<'_>) -> Result<()> {
+    for node in cluster.lab.nodes() {
+        cluster.insist(&format!("image prune --all --force --node {}", node.name()))?;
+    }
+    Ok(())
 }
 
 /// Returns the oldest snapshot of a store, after a backup if it has none.

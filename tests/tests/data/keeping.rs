@@ -163,6 +163,21 @@ fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
 }
 
 #[test]
+fn a_prune_leaves_the_image_of_a_removed_stack_but_its_name_removes_it() {
+    on_own_disks(1, |[manager, worker]| {
+        manager.ok("printf 'FROM busybox:1\\nENV VERSION=own' >Dockerfile; DOCKER_BUILDKIT=0 docker build -q -t localhost/db . 2>/dev/null")?;
+        manager.deploy("services: {db: {<<: *idle, image: localhost/db}}")?;
+        manager.ok("c stack rm s")?;
+        for node in [&manager, &worker] {
+            node.ok("docker system prune -af")?;
+        }
+        manager.prints("c stack rollback s; c exec s_db env", "VERSION=own")?;
+        manager.ok("c stack rm s")?;
+        manager.prints_soon("docker rmi localhost/db", "Deleted")
+    });
+}
+
+#[test]
 fn services_that_share_a_volume_find_its_files_or_the_deploy_warns() {
     on_own_disks(1, |[manager, _]| {
         let stack = |db: &str| {

@@ -96,7 +96,7 @@ fn remove(
             .unwrap_or_default(),
         filter,
     };
-    api.builder.prune(&prune, &api.engine.images_in_use())
+    api.builder.prune(&prune, &api.engine.images_to_keep())
 }
 
 fn ago(nanos: i64) -> SystemTime {

@@ -14,7 +14,11 @@ pub(super) async fn remove(api: &Arc<Api>, name: String, request: Request) -> Re
         let (steps, in_use) = (api.images.build_steps(id), api.engine.images_in_use());
         let mut rows = report(api, id, &api.images.remove(&name, &in_use, force)?);
         if !keep_steps {
-            rows.extend(report_all(api, &api.images.prune(&steps, false, &in_use)?));
+            rows.extend(report_all(
+                api,
+                &api.images
+                    .prune(&steps, false, &api.engine.images_to_keep())?,
+            ));
         }
         Ok(response::json(&rows))
     })
@@ -37,7 +41,7 @@ pub(super) async fn prune(api: &Arc<Api>, request: Request) -> Result<Response> 
         }
         let pruned = api
             .images
-            .prune(&candidates, named, &api.engine.images_in_use())?;
+            .prune(&candidates, named, &api.engine.images_to_keep())?;
         Ok(response::json(&ImagePruneResponse {
             images_deleted: Some(report_all(api, &pruned)),
             space_reclaimed: pruned.freed_bytes.try_into().ok(),

@@ -66,7 +66,8 @@ impl Work for Job {
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
-        let digests = (state.kept_specs()).flat_map(|spec| spec.template.project_digests());
+        let specs = state.kept_specs().chain(state.removed_specs());
+        let digests = specs.flat_map(|spec| spec.template.project_digests());
         let digests = BTreeSet::from_iter(digests.map(str::to_owned));
         for (digest, holders) in leader.file_holders(&state, Vec::from_iter(digests)).await {
             copy_files(leader, &state, &digest, &holders).await;

@@ -146,6 +146,14 @@ mod long {
         about(hook, finding)
     }
 
+    /// Waits until a manager has stored that it reported a lost quorum, which it does after the receiver's answer.
+    fn wait_until_remembered(lab: &Lab) -> Result<()> {
+        let test = "test -s /var/lib/clusterd/raft/quorum-alerts";
+        wait_for("the report is stored", LIMIT, || {
+            Ok((1..=2).any(|number| Shell(lab.node(number)).ok(test).is_ok()))
+        })
+    }
+
     #[test]
     #[ignore = "long: make test-long"]
     fn a_new_leader_repeats_no_message_and_sends_the_end() {
@@ -192,6 +200,7 @@ mod long {
             // The one that has reported it remembers that, and the other one waits for it.
             let first = &hook.requests("json")[0];
             contains(&first.body, &["reaches 2 of 4 managers", "node3", "node4"])?;
+            wait_until_remembered(lab)?;
             for number in [1, 2] {
                 lab.node(number).kill()?;
             }
@@ -208,6 +217,7 @@ mod long {
             lab.node(2).kill()?;
             lab.node(3).kill()?;
             wait_for_messages(hook, "quorum:", 3)?;
+            wait_until_remembered(lab)?;
             one.ok("c init --force-new-cluster")?;
             assert_eq!(wait_for_messages(hook, "quorum:", 4)?[2..], sent);
             one.prints("c events", "alert created ping by root")

@@ -1,6 +1,6 @@
 //! Stacks that follow a Git repository, with real `git` over sshd and `git http-backend`.
 
-use crate::alerts::webhook::Webhook;
+use crate::alerts::webhook::{Webhook, summary};
 use crate::shell::{IDLE, LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
 use cluster_tests::{Lab, git::Repository, paths, server::Server, wait_for, web::Client};
@@ -149,7 +149,17 @@ fn a_push_is_built_and_released_and_a_broken_one_is_one_alert() {
             "echo three >page; echo 'echo no such module; exit 1' >start",
         )?;
         contains(&result(manager, &broken)?, &["failed"])?;
-        contains(&hook.request("json", 1)?.body, &[&broken[..7], "Break it"])?;
+        // A busy machine also reports its slow disk.
+        let alerts = |count: usize| -> Result<Vec<_>> {
+            let mut sent = Vec::new();
+            wait_for(format!("{count} alerts name the stack"), LIMIT, || {
+                sent = hook.requests("json");
+                sent.retain(|request| request.body.contains("shop"));
+                Ok(sent.len() >= count)
+            })?;
+            Ok(sent)
+        };
+        contains(&alerts(1)?[0].body, &[&broken[..7], "Break it"])?;
         assert_eq!(page()?, "two\n");
         manager.prints("c stack source shop --output", "no such module")?;
         let fixed = git.push(
@@ -159,8 +169,9 @@ fn a_push_is_built_and_released_and_a_broken_one_is_one_alert() {
         contains(&result(manager, &fixed)?, &["succeeded"])?;
         assert_eq!(page()?, "three\n");
         manager.prints("c exec shop_db cat /data/file /settings", "kept\nsecond")?;
-        contains(&hook.summary("json", 2)?, &["resolved"])?;
-        assert_eq!(hook.requests("json").len(), 2);
+        let sent = alerts(2)?;
+        contains(&summary(&sent[1])?, &["resolved"])?;
+        assert_eq!(sent.len(), 2);
 
         manager.ok("c stack rollback shop; c stack pause shop")?;
         git.push("Skip this", "echo four >page")?;

@@ -34,8 +34,7 @@ pub(super) struct Shortage<'s> {
 
 impl<'s> Wanted<'s> {
     pub fn of(state: &'s State) -> Self {
-        let specs = state.released_specs().chain(state.removed_specs());
-        let released = unpublished(specs.map(|spec| &spec.template));
+        let released = unpublished(state.released_specs().map(|spec| &spec.template));
         let mut images = Vec::from_iter(released.into_values().map(|it| (it, None)));
         for service in state.services().values().map(AsRef::as_ref) {
             let specs = startable_specs(state, service);

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 /// A terminal gets notes until there are this many problems.
 const PROBLEMS_MAX: usize = 4;
 
-/// Check the machines and the network between them, and show the way out of each problem
+/// Check the machines and the network between them, and show how to fix each problem
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Checks each node's kernel, cgroups, firewall, clock, disk, routes and version, and all ports and the MTU between each pair \
@@ -109,7 +109,7 @@ async fn of_cluster(client: &Client) -> Result<Diagnosis, Status> {
             ..=1 => {
                 advice!("repeat this command"; "if this persists, see {command} on the managers" => daemon_log())
             }
-            _ => advice!("to see the ways out, run {command} on this manager" => status()),
+            _ => advice!("to see what you can do, run {command} on this manager" => status()),
         };
         let found = Subject::cluster().finding(
             Severity::Fault,

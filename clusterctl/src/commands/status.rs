@@ -16,7 +16,7 @@ use api::{message, warning};
 use report::{Manager, Report};
 use tonic::Code;
 
-/// Display the cluster's health, and the way out of each problem
+/// Display the cluster's health, and how to fix each problem
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without a leader, this command displays what the local manager knows and how to recover, and its exit code is 1.

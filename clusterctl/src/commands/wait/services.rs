@@ -391,7 +391,7 @@ impl Waiting<'_> {
                 command("to read all its output", Command::service_logs, row)
             }
             Some(row) => command("to see its tasks", Command::service_ps, row),
-            None if is_advised => Cure::new("to see the ways out", Command::status()),
+            None if is_advised => Cure::new("to see what you can do", Command::status()),
             None => Cure::new("to see the state of the cluster", Command::status()),
         };
         let facts = facts.iter().flat_map(|fact| match fact.advice() {

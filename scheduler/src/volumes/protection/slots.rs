@@ -168,7 +168,8 @@ pub fn anticipate<'a>(
         else {
             continue;
         };
-        // A slot that gets a further volume takes the copy on its own node, even one that others have left.
+        // A slot that gets a further volume takes the copy on its own node. Only one of several replicas takes a stale copy.
+        let has_replicas = service.spec.mode.replicas() > Some(1);
         let user_of = |data: &Data<'_>| {
             observed.volumes[&data.name]
                 .users
@@ -186,6 +187,7 @@ pub fn anticipate<'a>(
                     volume
                         .copy_on(home)
                         .is_some_and(|copy| copy.state.holds_data())
+                        && (has_replicas || !volume.is_stale(home))
                 }) {
                     volume.users.entry(slot.name()).or_insert(user);
                 }

@@ -97,8 +97,9 @@ fn any_leader_continues_a_schedule_and_a_restore() {
 fn interrupted_and_failed_work_changes_nothing() {
     in_s3_lab(1, |[manager, worker], server| {
         let volumes = "/var/lib/clusterd/volumes";
+        // On a disk that is more than half full, no local copy is kept for the next backup.
         worker.ok(&format!(
-            "mkdir -p {volumes}; mount -t tmpfs -o size=50m none {volumes}; {SLOW}"
+            "mkdir -p {volumes}; mount -t tmpfs -o size=100m none {volumes}; fallocate -l 50M {volumes}/.half; {SLOW}"
         ))?;
         manager.ok("c volume create --node node2 s_data")?;
         manager.deploy(&format!("{DB}\nvolumes: {{data: }}"))?;
@@ -197,11 +198,13 @@ volumes: {data: {x-backup: {to: spare, schedule: '0 3 29 2 *', before: 'true'}}}
         manager.ok("c volume restore --as t_data --node node1 --snapshot $(c volume snapshots -q | sed -n 2p) s_data")?;
         manager.write("services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
         manager.prints("c deploy t; c exec t_db cat /data/file", "node3")?;
+        // The snapshot of s_data is no backup of t_data.
+        manager.prints("c doctor || true", "t_data loses all data")?;
+        manager.ok("c volume move t_data node2; c volume backup t_data")?;
         manager.prints(
             "c doctor || true",
             "t_data loses the changes since the backup",
         )?;
-        manager.ok("c volume move t_data node2; c volume backup t_data")?;
 
         third.0.power_off()?;
         manager.prints_soon("c node ls", "Down")?;

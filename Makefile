@@ -177,7 +177,9 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings, licences and advisories
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --test machines -- -D warnings
+	$(CARGO) clippy --workspace --all-targets -- -D warnings
+# Beside --all-targets, cargo ignores --test.
+	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deny tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \

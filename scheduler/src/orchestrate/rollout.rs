@@ -232,9 +232,15 @@ fn assess(
 
 fn is_complete(plan: &Plan<'_, '_>, progress: &Progress<'_>, started_at: Timestamp) -> bool {
     let service = plan.service.service;
+    // An update of tasks that kept failing has stopped none, and still has to watch the first new one.
+    let is_untried = !progress.has_worked
+        && !service.spec.job
+        && plan.service.tasks.iter().any(|view| view.task.has_exited());
     // A task that waits for a node since before the update has nothing to do with it.
     let waits = |request: &TaskRequest<'_>| {
-        !request.is_idle && !request.optional && (request.pending.is_none() || request.is_update)
+        !request.is_idle
+            && !request.optional
+            && (request.pending.is_none() || request.is_update || is_untried)
     };
     // A slot with data that has lost its old task during the update may only be able to run the revision that worked.
     let mut mounts = service.spec.template.container.mounts.iter();

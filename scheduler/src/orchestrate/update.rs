@@ -254,8 +254,9 @@ where
             progress.delayed += 1;
             wake(policy.delay_ms);
         }
-        // After a change of leader, its node may still have to report its end.
-        progress.is_settled &= ready.is_none_or(|t| t.condition != Some(Condition::Unknown));
+        // After a change of leader, the slot's node may still have to report the task's end, or to start the new one.
+        let last = ready.or_else(|| slot::last_on_node(&slot));
+        progress.is_settled &= last.is_none_or(|t| t.condition != Some(Condition::Unknown));
         if since.is_some() && is_over(policy.monitor_ms) {
             continue;
         }

@@ -4,11 +4,13 @@ use sim::edits::Counts;
 use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
+/// Seeds of rare histories that have found a fault.
+const RARE: [u64; 1] = [1_798_772_860];
 
 #[test]
 fn the_first_histories_pass_and_have_each_kind_of_step_and_interruption() {
     let mut counts = Counts::default();
-    for seed in 1..=HISTORIES {
+    for seed in (1..=HISTORIES).chain(RARE) {
         let outcome = releases::run(seed, false);
         assert!(
             outcome.fault.is_none(),

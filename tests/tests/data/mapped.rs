@@ -51,8 +51,10 @@ fn store(source: Shell<'_>) -> Result<String> {
 fn copy([manager, _, standby]: [Shell<'_>; 3]) -> Result<[String; 2]> {
     manager.prints_soon("c volume sync s_data", "")?;
     manager.ok("c volume backup s_data; c volume restore --node node1 --as restored s_data")?;
-    let restored =
-        format!("cat {VOLUMES}/restored/_data/count; c volume rm --permanent restored >/dev/null");
+    // 0.2.0 has no --permanent.
+    let restored = format!(
+        "cat {VOLUMES}/restored/_data/count; {{ c volume rm --permanent restored || c volume rm restored; }} >/dev/null 2>&1"
+    );
     Ok([
         standby.ok(&format!("cat {VOLUMES}/.standby/s_data/volume/_data/count"))?,
         manager.ok(&restored)?,

@@ -22,7 +22,7 @@ const REMOVAL_BOUND: Duration = Duration::from_secs(60);
 /// Run a closed, temporary copy of a stack on a copy of its data
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The copy has the real secrets, so it gets no way out, and no ports, jobs or backups. Reach it with `exec`, `port-forward` or \
+The copy has the real secrets, so it can't connect to the outside, and gets no ports, jobs or backups. Reach it with `exec`, `port-forward` or \
 --host. A deploy onto it keeps it closed, and runs the file's migrations. The source only pauses as for a backup. \
 Ctrl-C removes the copy.
 

@@ -409,7 +409,7 @@ fn opening(
                 .any(|route| Some(limits(route)) != clone.route.as_ref().map(limits)),
             "has a route without the copy's host and limits",
         ),
-        (has_way_out, "has a way out of the copy's networks"),
+        (has_way_out, "can connect to the outside"),
     ];
     let setting = settings
         .into_iter()

@@ -128,7 +128,7 @@ pub(super) fn admit(
     }
     let end = api::text::format_timestamp(clone.expires_at.0);
     let remark = message!(
-        "Stack {name} is a closed copy of {source} until {end}: it gets no way out, ports, schedules or backups, and no other host name."
+        "Stack {name} is a closed copy of {source} until {end}. It can't connect to the outside, and gets no ports, schedules, backups or other host names."
     );
     let mut volumes = closed.stack.volumes.keys();
     let new_folder = volumes.find(|volume| {

@@ -110,7 +110,7 @@ fn no_change_opens_a_copy_or_shares_its_parts() {
     clone(&mut state, "trial", &["proxy"]).unwrap();
     for (stack, keys, reason) in [
         ("trial", "ports: ['81:80']", "publishes a port"),
-        ("trial", "networks: [default, real]", "has a way out"),
+        ("trial", "networks: [default, real]", "to the outside"),
         (
             "trial",
             "x-routes: ['http://open.test -> 80']",

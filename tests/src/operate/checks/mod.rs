@@ -3,6 +3,7 @@
 pub mod cures;
 pub mod encryption;
 mod leftovers;
+mod panics;
 pub mod protection;
 pub mod serving;
 pub mod snapshots;
@@ -39,6 +40,8 @@ pub enum Check {
     Encryption,
     /// Nothing is left on a node after the removal of the stack and its volumes.
     Leftovers,
+    /// No daemon logs a panic.
+    Panics,
 }
 
 /// The failure of a check.
@@ -69,6 +72,7 @@ impl Check {
 
 /// Checks a cluster that has all its nodes.
 pub(super) fn after_step(cluster: &mut Cluster<'_>) -> Result<()> {
+    panics::check(cluster)?;
     // The writes can be checked only on services that run.
     if !serving::check(cluster)? {
         cures::check(cluster)?;

@@ -168,6 +168,19 @@ fn is_stuck(state: &State, tasks: [&Task; 2]) -> bool {
             .any(|task| scheduler::explain(state, task).is_some())
 }
 
+/// Returns true if a member is ready, its node has the next image, and another member is down.
+fn awaits_member(state: &State, service: &Service, tasks: [&Task; 2]) -> bool {
+    let ready = state
+        .tasks_of_service(service.id)
+        .filter(|task| state.is_ready(task));
+    scheduler::has_members(service)
+        && tasks.iter().any(|task| task.is_ready())
+        && tasks
+            .iter()
+            .any(|task| task.is_prefetch() && task.status.state == TaskState::Ready)
+        && ready.count() < state.desired_tasks(service) as usize
+}
+
 fn service(
     world: &World,
     state: &State,
@@ -245,6 +258,11 @@ fn service(
                 }
             }
             [a, b] if excused.by(Exception::SuccessorHasNoNode, is_stuck(state, [a, b])) => {}
+            [a, b]
+                if excused.by(
+                    Exception::UpdateAwaitsMember,
+                    awaits_member(state, service, [a, b]),
+                ) => {}
             more => return Some(format!("slot {name}.{slot} has {} tasks", more.len())),
         }
     }

@@ -72,6 +72,8 @@ exceptions! {
     UpdateHasNotEnded,
     /// The cluster converges: the old task of an update keeps running, because no node suits its successor.
     SuccessorHasNoNode,
+    /// The cluster converges: the old task of an update keeps running beside a prefetch, because another member is down.
+    UpdateAwaitsMember,
     /// The cluster converges: a restore's download on a lost host is given up only after minutes.
     DownloadOnLostHost,
     /// The cluster converges: a move's first copy from or to a node that is down is given up only after minutes. The services

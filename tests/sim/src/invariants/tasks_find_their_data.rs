@@ -1,7 +1,7 @@
 //! A task never starts without the data that its predecessor had: once a slot's task was assigned with a volume, the slot's
 //! next tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, at 0 replicas, and
-//! although the node has never reported the task. Only a first task that ends without a container frees its slot: one that is
-//! rejected, or that is removed with its stack.
+//! although the node has never reported the task. Only a slot that has never had a container becomes free: when its task is
+//! rejected, or removed with its stack.
 //!
 //! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move, a promotion or a restore
 //! gives the slots the new node.
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 struct Home {
     node: NodeId,
-    /// The slot's first task with the volume, until a container starts.
-    first: Option<TaskId>,
+    /// The slot's tasks with the volume, until a container starts.
+    unstarted: Vec<TaskId>,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +42,9 @@ impl Invariant for State {
     ) -> Result<(), String> {
         if let Observation::ContainerStarted { task, .. } = observation {
             for home in self.homes.values_mut() {
-                home.first.take_if(|first| first == task);
+                if home.unstarted.contains(task) {
+                    home.unstarted.clear();
+                }
             }
         }
         let Observation::Applied {
@@ -91,7 +93,8 @@ impl State {
         let is_removed =
             new.desired == TaskState::Remove && new.status.state == TaskState::Shutdown;
         if is_removed || new.status.state == TaskState::Rejected {
-            self.homes.retain(|_, home| home.first != Some(new.id));
+            self.homes
+                .retain(|_, home| !home.unstarted.contains(&new.id));
         }
         if new.is_prefetch() || state.level() < LEVEL_0_2_PRE {
             return Ok(());
@@ -106,7 +109,11 @@ impl State {
             let key = (new.service, new.slot, volume);
             let is_home = match self.homes.get_mut(&key) {
                 Some(home) if home.node == node => {
-                    home.first.take_if(|_| has_started);
+                    if has_started {
+                        home.unstarted.clear();
+                    } else if is_placed && !home.unstarted.is_empty() {
+                        home.unstarted.push(new.id);
+                    }
                     false
                 }
                 Some(home) if is_placed => {
@@ -124,7 +131,7 @@ impl State {
             if is_home {
                 let home = Home {
                     node,
-                    first: (!has_started).then_some(new.id),
+                    unstarted: Vec::from_iter((!has_started).then_some(new.id)),
                 };
                 self.homes.insert(key, home);
             }

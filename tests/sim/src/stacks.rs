@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// Placeholder of a task's slot.
 const SLOT: &str = "{{.Task.Slot}}";
+/// Service whose replicas have their own volumes in each version. By chance alone, hardly any such service is updated.
+const MEMBERS: &str = "s2_v0";
 
 /// Behaviour of a container, given by the name of its image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +104,9 @@ fn stack(random: &mut Random) -> StackSpec {
         .map(|n| {
             let full = format!("{name}_v{n}");
             let mut service = service(random, &name, &full, &names, &payloads);
+            if full == MEMBERS {
+                make_members(&mut service.spec);
+            }
             if n > 0 && random.chance(30) {
                 let conditions = [DependencyCondition::Started, DependencyCondition::Healthy];
                 service.spec.depends_on.push(Dependency {
@@ -165,13 +170,22 @@ fn demands(random: &mut Random, stack: &str, template: &mut TaskTemplate) {
             0 => format!("{stack}_slot{SLOT}"),
             number => format!("{stack}_d{number}"),
         };
-        template.container.mounts.push(Mount {
-            source: MountSource::Volume(name),
-            target: "/data".into(),
-            read_only: false,
-            options: MountOptions::default(),
-        });
+        template.container.mounts.push(volume(name));
     }
+}
+
+fn volume(name: String) -> Mount {
+    Mount {
+        source: MountSource::Volume(name),
+        target: "/data".into(),
+        read_only: false,
+        options: MountOptions::default(),
+    }
+}
+
+fn make_members(spec: &mut ServiceSpec) {
+    spec.mode = ServiceMode::Replicated { replicas: 3 };
+    spec.template.container.mounts = vec![volume(format!("{MEMBERS}_slot{SLOT}"))];
 }
 
 /// Returns a random policy for updates.

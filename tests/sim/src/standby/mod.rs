@@ -58,7 +58,7 @@ struct Restores {
     is_readable_at: u64,
     /// Each switch fails, also after the repair.
     cannot_switch: bool,
-    /// Number of a leader's step in which the files of the volumes vanish.
+    /// Number of steps after each attempt to restore at which the files of the volumes vanish.
     vanish_at: Option<u64>,
 }
 
@@ -98,7 +98,7 @@ impl Database {
                 is_inherited: random.chance(30),
                 is_readable_at: u64::from(random.chance(40)) * random.below(20_000),
                 cannot_switch: random.chance(10),
-                vanish_at: random.chance(40).then(|| random.between(30, 90)),
+                vanish_at: random.chance(40).then(|| random.between(20, 45)),
             }),
             first_fault,
         }

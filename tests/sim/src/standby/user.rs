@@ -102,7 +102,7 @@ impl Step<'_> {
                     && it.slots_on(home).next().is_some()
                     && it.backups.iter().any(|it| it.last.is_some())
             });
-            if restores.vanish_at == Some(number)
+            if restores.vanish_at == Some(number % RESTORE_STEPS)
                 && is_known
                 && let Ok(host) = self.reach(self.leader, home)
             {

@@ -48,6 +48,17 @@ impl Site<'_> {
         )
     }
 
+    /// Fails unless the database has about the 1 GB that the published rows name.
+    fn check_database_size(&self) -> Result<()> {
+        let query = "select pg_database_size(current_database())";
+        let size = self.sh(&format!(
+            "clusterctl exec notes_db psql -U postgres -Atc '{query}'"
+        ))?;
+        let bytes: u64 = size.trim().parse()?;
+        anyhow::ensure!(bytes > 900_000_000, "the database has only {bytes} bytes");
+        Ok(())
+    }
+
     /// Writes the project, and loads its images with a client.
     fn write(&self, client: &str, file: &Value) -> Result<()> {
         let dir = self.0.record().dir()?.join("notes");
@@ -130,8 +141,9 @@ fn ours(bin_dir: &Path, row: &str, samples: &mut Samples) -> Result<()> {
     site.write("clusterctl", &file)?;
     site.sh("clusterctl deploy")?;
     if row != "edit-plain" {
-        site.sh("clusterctl exec notes_db sh -c 'pgbench -U postgres -qis 64; psql -U postgres -c checkpoint'
+        site.sh("clusterctl exec notes_db sh -ec 'pgbench -U postgres -qis 64 postgres; psql -U postgres -c checkpoint'
             CLUSTERCTL_PASSPHRASE=only-for-this-bench clusterctl repository create bench /srv/backups")?;
+        site.check_database_size()?;
         file["services"]["migrate"] = json!({"build": ".", "command": ["app.py", "migrate"]});
         file["services"]["web"]["depends_on"] =
             json!({"migrate": {"condition": "service_completed_successfully"}});

@@ -5,7 +5,7 @@ use crate::error::{Error, IoContext, Result};
 use crate::passed_fds;
 use crate::process::ProcessId;
 use crate::shim_protocol::{
-    DETACH, EXEC_CONTROL_FD, KILL_ALL, STATUS_FD, parse_status, write_exec_spec,
+    DETACH, EXEC_CONTROL_FD, EXEC_RESULT_FD, KILL_ALL, STATUS_FD, parse_status, write_exec_spec,
 };
 use crate::signal::Signal;
 use crate::spec::{ExecSpec, validate_process};
@@ -18,7 +18,6 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
-use tokio::process::Child;
 
 /// Maximum size of a pipe in bytes, as the kernel sets it by default.
 const PIPE_LEN_MAX: usize = 1 << 20;
@@ -35,7 +34,9 @@ pub struct ExecSession {
     pub stderr: Option<pipe::Receiver>,
     /// Id of the process on the node.
     pub pid: i32,
-    helper: Child,
+    /// Receives the exit code from the helper, which may outlive the process.
+    result: pipe::Receiver,
+    exit_code: Option<i32>,
     control: ExecControl,
 }
 
@@ -140,26 +141,19 @@ impl Runtime {
                     Streams::pipes().context(|| format!("container {name}: can't create pipes"))?
                 }
             };
-            let (helper, control, pid) = runtime.start_helper(&name, &spec, process)?;
-            Ok((helper, control, pid, own))
+            Ok((runtime.start_helper(&name, &spec, process)?, own))
         });
-        let (helper, control, pid, streams) = started.await?;
+        let (mut session, streams) = started.await?;
         let context = || format!("container {id}: can't use the streams of a process");
         // A terminal is read and written like a pipe.
         let stdin = pipe::Sender::from_owned_fd_unchecked(streams.stdin).context(context)?;
         let stdout = pipe::Receiver::from_owned_fd_unchecked(streams.stdout).context(context)?;
         let stderr = streams.stderr.map(pipe::Receiver::from_owned_fd_unchecked);
-        Ok(ExecSession {
-            stdin: Some(stdin),
-            stdout: Some(stdout),
-            stderr: stderr.transpose().context(context)?,
-            pid,
-            helper,
-            control: ExecControl {
-                pipe: Arc::new(control),
-                terminal: streams.terminal.map(Arc::new),
-            },
-        })
+        session.stdin = Some(stdin);
+        session.stdout = Some(stdout);
+        session.stderr = stderr.transpose().context(context)?;
+        session.control.terminal = streams.terminal.map(Arc::new);
+        Ok(session)
     }
 
     /// Starts a process without input and output, which outlives its session and the daemon. Fails like [`Self::exec`].
@@ -179,21 +173,9 @@ impl Runtime {
                 terminal: None,
                 ..spec
             };
-            let (helper, pipe, pid) =
-                runtime.start_helper(&id, &spec, [null()?, null()?, null()?])?;
-            let control = ExecControl {
-                pipe: Arc::new(pipe),
-                terminal: None,
-            };
-            control.send(DETACH);
-            Ok(ExecSession {
-                stdin: None,
-                stdout: None,
-                stderr: None,
-                pid,
-                helper,
-                control,
-            })
+            let session = runtime.start_helper(&id, &spec, [null()?, null()?, null()?])?;
+            session.control.send(DETACH);
+            Ok(session)
         })
         .await
     }
@@ -213,20 +195,22 @@ impl Runtime {
         Ok(running.init)
     }
 
-    /// Starts the helper, and returns once it has started the process.
+    /// Starts the helper, and returns a session without streams once it has started the process.
     fn start_helper(
         &self,
         id: &str,
         spec: &ExecSpec,
         [stdin, stdout, stderr]: [OwnedFd; 3],
-    ) -> Result<(Child, io::PipeWriter, i32)> {
+    ) -> Result<ExecSession> {
         let context = || format!("container {id}: can't create pipes");
         let (mut status, helpers_status) = io::pipe().context(context)?;
         let (helpers_control, mut control) = io::pipe().context(context)?;
+        let (result, helpers_result) = io::pipe().context(context)?;
         let passed = passed_fds::send([
             (stdin.as_raw_fd(), libc::STDIN_FILENO),
             (helpers_status.as_raw_fd(), STATUS_FD),
             (helpers_control.as_raw_fd(), EXEC_CONTROL_FD),
+            (helpers_result.as_raw_fd(), EXEC_RESULT_FD),
         ])
         .context(context)?;
         let mut command = self.shim_command("exec", &self.container_dir(id));
@@ -234,7 +218,13 @@ impl Runtime {
         let mut command = tokio::process::Command::from(command);
         let spawned = command.spawn();
         // A pipe reports its end only once all copies of the other end are closed, including ours.
-        drop((command, stdin, helpers_status, helpers_control));
+        drop((
+            command,
+            stdin,
+            helpers_status,
+            helpers_control,
+            helpers_result,
+        ));
         let mut helper = spawned.map_err(|source| Error::Spawn {
             id: id.to_owned(),
             program: self.shim().program.clone(),
@@ -249,7 +239,19 @@ impl Runtime {
         let pid = started.inspect_err(|_| drop(helper.start_kill()))?;
         // A helper that doesn't read must not block the daemon.
         fcntl(&control, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).context(context)?;
-        Ok((helper, control, pid))
+        tokio::spawn(async move { helper.wait().await });
+        Ok(ExecSession {
+            stdin: None,
+            stdout: None,
+            stderr: None,
+            pid,
+            result: pipe::Receiver::from_owned_fd(result.into()).context(context)?,
+            exit_code: None,
+            control: ExecControl {
+                pipe: Arc::new(control),
+                terminal: None,
+            },
+        })
     }
 }
 
@@ -269,14 +271,16 @@ impl ExecSession {
     /// has left behind live on.
     ///
     /// # Errors
-    /// When the helper process can't be waited for.
+    /// When the helper's result can't be read.
     pub async fn wait(&mut self) -> Result<i32> {
-        let ended = self
-            .helper
-            .wait()
-            .await
-            .context(|| "can't wait for an exec process".to_owned())?;
-        Ok(ended.code().unwrap_or(255))
+        if let Some(code) = self.exit_code {
+            return Ok(code);
+        }
+        // A helper that was killed writes nothing.
+        let mut code = [u8::MAX];
+        let read = self.result.read(&mut code).await;
+        read.context(|| "can't wait for an exec process".to_owned())?;
+        Ok(*self.exit_code.insert(code[0].into()))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A shim writes one line to its status pipe, `ok PID` or `error CODE TEXT`, and closes the pipe.
 //!
 //! An exec helper reads its control pipe: the length of its [`ExecSpec`] in 8 bytes, the specification, and then one byte
-//! for each signal to the process.
+//! for each signal to the process. It writes the exit code to its result pipe, in one byte.
 //!
 //! On each connection to its attach socket, a shim sends the container's output in frames: the kind in 1 byte, the length in
 //! 2 bytes (big-endian), and the data.
@@ -18,6 +18,8 @@ use std::os::fd::{FromRawFd, RawFd};
 pub(crate) const STATUS_FD: RawFd = 3;
 /// Descriptor of the exec helper's control pipe.
 pub(crate) const EXEC_CONTROL_FD: RawFd = 4;
+/// Descriptor of the exec helper's result pipe.
+pub(crate) const EXEC_RESULT_FD: RawFd = 5;
 /// Message on the control pipe that kills the process with all that it has started. So does the end of the pipe.
 pub(crate) const KILL_ALL: u8 = 0;
 /// Message on the control pipe after which the process outlives the daemon.

@@ -1,11 +1,11 @@
 //! The exec helper: starts an additional process in a running container on its own standard streams.
 
 use super::exec_process::exec_process;
-use super::exec_wait::{ExecProcess, wait};
+use super::exec_wait::ExecProcess;
 use super::process_setup::{
     DefaultSignals, NeutralOomScore, become_subreaper, give_to_user, reset_inherited,
 };
-use super::program::Program;
+use super::program::{Program, Role};
 use super::start_error::{exit_code, with_causes, without_prefix};
 use crate::cgroup;
 use crate::container_dir::{
@@ -13,25 +13,32 @@ use crate::container_dir::{
 };
 use crate::oci;
 use crate::seccomp;
-use crate::shim_protocol::{EXEC_CONTROL_FD, StatusPipe, read_exec_spec};
+use crate::shim_protocol::{EXEC_CONTROL_FD, EXEC_RESULT_FD, StatusPipe, read_exec_spec};
 use crate::start::START_TIMEOUT;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
+use nix::sys::socket::{
+    ControlMessageOwned, MsgFlags, UnixCredentials, recvmsg, setsockopt, sockopt,
+};
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
 pub(super) fn main(dir: &Path) -> i32 {
     let status = StatusPipe::take();
     // SAFETY: the daemon passes the pipe at this number, and nothing else in this process owns it.
     let mut control = unsafe { File::from_raw_fd(EXEC_CONTROL_FD) };
+    // SAFETY: the same.
+    let result = unsafe { File::from_raw_fd(EXEC_RESULT_FD) };
     let dir = ContainerDir(dir.to_owned());
     match start(&dir, &mut control) {
         Ok(process) => {
-            status.ok(process.pid);
+            status.ok(process.leader);
             remove_old_sockets(&dir);
-            wait(process, &dir, control)
+            process.supervise(control, result);
+            0
         }
         Err(text) => {
             let code = exit_code(&text);
@@ -59,13 +66,19 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> 
     let running: Option<RunningRecord> = dir.read(RUNNING).map_err(|e| with_causes(&e))?;
     // With cgroup v2, a cgroup that passes controllers on to its children takes no process.
     let sub_cgroup = running.and_then(|r| cgroup::sub_cgroup_of(r.init.pid, &record.spec.cgroup()));
+    let (reports, reapers_end) = report_sockets().map_err(|error| error.to_string())?;
+    let role = if exec.repeated {
+        Role::Repeated
+    } else {
+        Role::Exec {
+            reports: reapers_end.into(),
+            has_terminal: exec.terminal.is_some(),
+        }
+    };
     // The filter of the container applies to all of its processes.
     let program = Program {
         seccomp: record.spec.seccomp,
-        init: false,
-        has_terminal: exec.terminal.is_some(),
-        repeated: exec.repeated,
-        is_first: false,
+        role,
     };
     if program.seccomp.is_some() {
         seccomp::keep_privilege(&mut process);
@@ -103,12 +116,41 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> 
     // Left over, it only takes some memory until the container is removed.
     let _ = fs::remove_file(&file);
     close_own_streams();
-    built
-        .map(|pid| ExecProcess {
-            pid: pid.as_raw(),
-            repeated: exec.repeated,
-        })
-        .map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))
+    let reaper = built
+        .map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))?
+        .as_raw();
+    Ok(ExecProcess {
+        reaper,
+        leader: sender_of_report(&reports).unwrap_or(reaper),
+        reports,
+        dir: ContainerDir(dir.0.clone()),
+    })
+}
+
+/// Returns the helper's and the reaper's end of their connection.
+fn report_sockets() -> io::Result<(UnixDatagram, UnixDatagram)> {
+    let (own, reapers) = UnixDatagram::pair()?;
+    own.set_nonblocking(true)?;
+    setsockopt(&own, sockopt::PassCred, &true)?;
+    Ok((own, reapers))
+}
+
+/// Takes the next report, and returns the PID that its sender has on the node. A repeated program sends none.
+fn sender_of_report(reports: &UnixDatagram) -> Option<i32> {
+    let mut byte = [0];
+    let mut data = [io::IoSliceMut::new(&mut byte)];
+    let mut space = nix::cmsg_space!(UnixCredentials);
+    let message = recvmsg::<()>(
+        reports.as_raw_fd(),
+        &mut data,
+        Some(&mut space),
+        MsgFlags::empty(),
+    )
+    .ok()?;
+    match message.cmsgs().ok()?.next()? {
+        ControlMessageOwned::ScmCredentials(sender) if sender.pid() > 0 => Some(sender.pid()),
+        _ => None,
+    }
 }
 
 /// Removes the sockets that libcontainer leaves behind, one for each exec. Keeps those that another start may still need.
@@ -172,7 +214,7 @@ fn close_own_streams() {
     };
     for fd in 0..3 {
         // SAFETY: replaces a standard stream of this process, which nothing here uses any more.
-        unsafe { libc::dup2(std::os::fd::AsRawFd::as_raw_fd(&null), fd) };
+        unsafe { libc::dup2(null.as_raw_fd(), fd) };
     }
 }
 

@@ -21,6 +21,7 @@ mod log;
 mod log_forwarder;
 mod process_setup;
 mod program;
+mod reaper;
 mod repeated;
 mod run;
 mod start_error;

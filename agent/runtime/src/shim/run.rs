@@ -4,7 +4,7 @@ use super::attachments::Attachments;
 use super::lease_enforcer::LeaseEnforcer;
 use super::log::{Lines, Log};
 use super::process_setup::{DefaultSignals, NeutralOomScore, become_subreaper, reset_inherited};
-use super::program::Program;
+use super::program::{Program, Role};
 use super::start_error::{exit_code, with_causes, without_prefix};
 use super::streams::{self, Streams};
 use super::write_watch;
@@ -199,10 +199,7 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
     std::fs::create_dir(&state).map_err(|e| format!("can't create {}: {e}", state.display()))?;
     let program = Program {
         seccomp: spec.seccomp.clone(),
-        init: spec.init,
-        has_terminal: false,
-        repeated: false,
-        is_first: true,
+        role: Role::First { init: spec.init },
     };
     let _default_signals = DefaultSignals::set();
     let _neutral_oom_score = NeutralOomScore::set();

@@ -3,7 +3,7 @@
 use super::*;
 use runtime::{TerminalSize, written_output};
 
-/// Returns the commands of a container's processes, without that of the first one.
+/// Returns the commands of a container's processes, without those of the first one and of reapers.
 fn commands(id: &str) -> Vec<String> {
     let dir = cgroups_named(id).into_iter().next().expect("a cgroup");
     let pids = fs::read_to_string(dir.join("cgroup.procs")).unwrap();
@@ -13,6 +13,7 @@ fn commands(id: &str) -> Vec<String> {
         .filter_map(|pid| command(pid).ok())
         .map(|text| text.trim_end_matches('\0').replace('\0', " "))
         .filter(|text| !text.is_empty() && !text.contains("sleep 1000"))
+        .filter(|text| !text.contains(" exec /"))
         .collect();
     commands.sort();
     commands
@@ -131,5 +132,36 @@ async fn a_terminal_has_a_name_a_size_and_ctrl_c() {
         .await
         .unwrap();
     assert_eq!(wait(&mut session).await, 128 + libc::SIGINT);
+    world.clean(&id).await;
+}
+
+/// The container's PID 1 reaps nothing, so each process that passes to it stays as a zombie.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_process_of_a_session_passes_to_pid_1() {
+    let world = World::new();
+    let (id, init) = repeated::start(&world).await;
+
+    let script = format!("{}; echo ready; sleep 2000 | cat", repeated::BACKGROUND);
+    let mut dropped = world.exec(&id, &script, ExecSpec::default()).await;
+    read_until(&mut dropped, "ready").await;
+    drop(dropped);
+    repeated::until_alone(init).await;
+
+    let script = "sleep 2000 & echo ready; wait";
+    let mut signalled = world.exec(&id, script, ExecSpec::default()).await;
+    read_until(&mut signalled, "ready").await;
+    signalled.control().signal(libc::SIGKILL).unwrap();
+    assert_eq!(wait(&mut signalled).await, 128 + libc::SIGKILL);
+    repeated::until_alone(init).await;
+
+    // The first session leaves a process behind, which the second one kills.
+    for script in [
+        "sleep 2000 & echo $! >/tmp/pid",
+        "kill -KILL $(cat /tmp/pid)",
+    ] {
+        let mut session = world.exec(&id, script, ExecSpec::default()).await;
+        assert_eq!(wait(&mut session).await, 0);
+    }
+    repeated::until_alone(init).await;
     world.clean(&id).await;
 }

@@ -3,11 +3,11 @@
 use super::*;
 
 /// Starts processes in the background: a child, an orphan, one in a session of its own, and one of another user.
-const BACKGROUND: &str = "sleep 2000 & (sleep 2000 &); (setsid sleep 2000 &); (true &); \
+pub const BACKGROUND: &str = "sleep 2000 & (sleep 2000 &); (setsid sleep 2000 &); (true &); \
     busybox su app -c 'sleep 2000 &'";
 
 /// Starts a container that can't signal the processes of other users.
-async fn start(world: &World) -> (String, i32) {
+pub async fn start(world: &World) -> (String, i32) {
     let (spec, mut config) = world.container("exec sleep 1000");
     let root = Path::new(config["root"]["path"].as_str().unwrap());
     fs::write(root.join("etc/passwd"), "app:x:1000:1000::/:/bin/sh\n").unwrap();
@@ -34,7 +34,7 @@ fn others(init: i32) -> Vec<String> {
     entries.filter(is_other).filter_map(stat).collect()
 }
 
-async fn until_alone(init: i32) {
+pub async fn until_alone(init: i32) {
     eventually(|| match others(init) {
         left if left.is_empty() => Ok(()),
         left => Err(format!("{left:#?}")),

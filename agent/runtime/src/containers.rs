@@ -8,6 +8,7 @@ use crate::container_dir::{
     is_dir, now_ms,
 };
 use crate::error::{Error, IoContext, Result};
+use crate::process::Delivery;
 use crate::process::ProcessId;
 use crate::shim_protocol::HELD_FROM;
 use crate::signal::Signal;
@@ -24,6 +25,15 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Default time in milliseconds between the stop signal and SIGKILL.
 const STOP_GRACE_MS: u64 = 10_000;
+
+/// Stop signal of a running container.
+#[derive(Debug, Clone, Copy)]
+pub struct StopSignal {
+    pub signal: Signal,
+    /// Id on the node of the container's PID 1.
+    pub pid: i32,
+    pub delivery: Delivery,
+}
 
 /// Exit status of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -192,16 +202,26 @@ impl Runtime {
             .unwrap_or(Signal::TERM))
     }
 
-    /// Returns a container's stop signal, and the id of its process 1 if the kernel would drop that signal now.
+    /// Returns a container's stop signal, and what would happen to that signal now.
     ///
     /// # Errors
     /// When the container doesn't run.
-    pub fn stop_signal(&self, id: &str) -> Result<(Signal, Option<i32>)> {
-        let (signal, init) = (self.own_signal(id)?, self.running(id)?.init);
-        Ok((
+    pub fn stop_signal(&self, id: &str) -> Result<StopSignal> {
+        let signal = self.own_signal(id)?;
+        let first = self.running(id)?.init;
+        let start: Option<StartRecord> = self.container_dir(id).read(START)?;
+        let delivery = if start.is_some_and(|start| start.spec.init) {
+            Delivery::Received
+        } else {
+            first
+                .delivery(signal.number())
+                .unwrap_or(Delivery::Received)
+        };
+        Ok(StopSignal {
             signal,
-            (init.drops(signal.number()) == Some(true)).then_some(init.pid),
-        ))
+            pid: first.pid,
+            delivery,
+        })
     }
 
     /// Sends the stop signal to a container, and kills it if it still runs after `grace`. `signal` overrides the stop signal

@@ -49,13 +49,14 @@ mod written_folders;
 pub use attach::{AttachedInput, AttachedOutput, Attachment};
 pub use cgroup::is_cgroup_v2;
 pub use client::{Runtime, RuntimeConfig, ShimCommand};
-pub use containers::{ContainerState, ExitStatus};
+pub use containers::{ContainerState, ExitStatus, StopSignal};
 pub use error::{Error, Result};
 pub use exec::{ExecControl, ExecSession, next_output, written_output};
 pub use freeze::Freeze;
 pub use meter::{Meter, Reading};
 /// Types of the OCI runtime specification, which describe a container.
 pub use oci_spec::runtime as oci;
+pub use process::Delivery;
 pub use repeated_command::RepeatedCommand;
 pub use resources::{TICK_NS, Usage};
 pub use seccomp::{BpfInstruction, SeccompFilter};

@@ -73,6 +73,41 @@ pub(crate) fn started_by(first: i32, candidates: &[i32]) -> Vec<ProcessId> {
         .collect()
 }
 
+/// Fate of a signal to a container's PID 1. The kernel drops the signals that a PID 1 has left at their default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delivery {
+    Received,
+    Dropped,
+    /// The process has no handler, and is running or waiting for a CPU. An init such as tini looks the same when it wakes up.
+    Unknown,
+}
+
+/// Judges a process by its files `status` and `syscall` in `/proc`.
+fn delivery(status: &str, call: &str, signal: i32) -> Option<Delivery> {
+    let mut handled = 0;
+    for name in ["SigCgt:", "SigBlk:", "SigIgn:"] {
+        handled |= u64::from_str_radix(last_value(status, name)?, 16).ok()?;
+    }
+    let is_handled = handled.checked_shr(u32::try_from(signal - 1).ok()?)? & 1 == 1;
+    if is_handled || signal == libc::SIGKILL || last_value(status, "NSpid:")? != "1" {
+        return Some(Delivery::Received);
+    }
+    Some(
+        match call.split_whitespace().next()?.parse::<libc::c_long>() {
+            // While an init waits for its signals, they don't appear as blocked.
+            Ok(libc::SYS_rt_sigtimedwait) => Delivery::Received,
+            Ok(0..) => Delivery::Dropped,
+            // The file has "running", or -1 during a page fault.
+            _ => Delivery::Unknown,
+        },
+    )
+}
+
+fn last_value<'a>(status: &'a str, name: &str) -> Option<&'a str> {
+    let values = status.lines().find_map(|line| line.strip_prefix(name))?;
+    values.split_whitespace().last()
+}
+
 impl ProcessId {
     /// Returns the identity of the process that has this pid now.
     pub fn of(pid: i32) -> Option<Self> {
@@ -87,21 +122,11 @@ impl ProcessId {
         start_time(self.pid) == Some(self.started)
     }
 
-    /// Returns true if this is process 1 of its namespace, and has left a signal at its default. The kernel then drops that signal.
-    pub fn drops(self, signal: i32) -> Option<bool> {
-        let read = |file| fs::read_to_string(format!("/proc/{}/{file}", self.pid)).ok();
-        let status = read("status")?;
-        let field = |name| {
-            status
-                .lines()
-                .find_map(|line| line.strip_prefix(name)?.split_whitespace().last())
-        };
-        let mask = |name| u64::from_str_radix(field(name)?, 16).ok();
-        let handled = mask("SigCgt:")? | mask("SigBlk:")? | mask("SigIgn:")?;
-        let is_default = handled.checked_shr(u32::try_from(signal - 1).ok()?)? & 1 == 0;
-        // While an init such as tini waits for its signals, they don't appear as blocked.
-        let waits = read("syscall")?.starts_with(&format!("{} ", libc::SYS_rt_sigtimedwait));
-        Some(field("NSpid:")? == "1" && signal != libc::SIGKILL && is_default && !waits)
+    /// Returns what happens to a signal that is sent to this process now, or `None` if the process has ended.
+    pub fn delivery(self, signal: i32) -> Option<Delivery> {
+        let call = fs::read_to_string(format!("/proc/{}/syscall", self.pid)).ok()?;
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
+        delivery(&status, &call, signal)
     }
 
     /// Opens a descriptor that becomes readable when the process ends. Returns `None` if it has ended.
@@ -176,4 +201,25 @@ pub(crate) fn with_argument(path: &Path) -> Vec<ProcessId> {
                 .is_ok_and(|words| words.split(|byte| *byte == 0).any(|word| word == wanted))
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_process_that_sleeps_in_another_call_is_known_to_drop_a_signal() {
+        let status = "NSpid:\t4711\t1\nSigBlk:\t0\nSigIgn:\t0\nSigCgt:\t2\n";
+        let waiting = format!("{} 0x1", libc::SYS_rt_sigtimedwait);
+        let reading = format!("{} 0x1", libc::SYS_read);
+        for (call, signal, expected) in [
+            (reading.as_str(), libc::SIGTERM, Delivery::Dropped),
+            (&reading, libc::SIGINT, Delivery::Received),
+            (&waiting, libc::SIGTERM, Delivery::Received),
+            ("running\n", libc::SIGTERM, Delivery::Unknown),
+            ("-1 0x1 0x2\n", libc::SIGTERM, Delivery::Unknown),
+        ] {
+            assert_eq!(delivery(status, call, signal), Some(expected), "{call}");
+        }
+    }
 }

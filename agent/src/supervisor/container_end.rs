@@ -5,6 +5,7 @@ use super::task_network::{OWNER_LABEL, shared_namespace};
 use super::task_state::Exit;
 use crate::node_context::NodeContext;
 use api::model::Reason;
+use runtime::Delivery;
 use std::time::Duration;
 
 /// Interval at which the connections of a stopping container are read.
@@ -21,27 +22,35 @@ pub(super) async fn stop(node: &NodeContext, assigned: &AssignedTask) {
             .any(api::model::Mount::is_writable_data)
         && node.slot_dir(&assigned.task).targets().is_empty();
     // Read before the signal is sent, since a handler may remove itself.
-    let deaf = may_hurry
-        .then(|| node.runtime.stop_signal(&id).ok()?.1)
-        .flatten();
+    let before = node.runtime.stop_signal(&id).ok();
     let unused = async {
-        let pid = deaf?;
-        while tokio::task::spawn_blocking(move || overlay::linux::has_clients(pid))
-            .await
-            .ok()?
-        {
-            tokio::time::sleep(CLIENTS_INTERVAL).await;
+        let before = before?;
+        if !may_hurry || before.delivery == Delivery::Received {
+            return None;
         }
-        // A program that was just starting may have set its handler in time.
-        node.runtime.stop_signal(&id).ok()?.1
+        until_deaf_and_unused(node, &id, before.pid).await
     };
     let stopped = tokio::select! {
         biased;
         stopped = node.runtime.stop(&id, None, Duration::from_millis(assigned.stop_grace_ms())) => stopped,
-        Some(_) = unused => node.runtime.stop(&id, None, Duration::ZERO).await,
+        Some(()) = unused => node.runtime.stop(&id, None, Duration::ZERO).await,
     };
     if let Err(error) = stopped {
         tracing::warn!(task = %id, %error, "can't stop the container");
+    }
+}
+
+/// Waits until a container has no client, and is known to drop its stop signal. Returns `None` if it receives the signal.
+async fn until_deaf_and_unused(node: &NodeContext, id: &str, pid: i32) -> Option<()> {
+    loop {
+        let has_clients = tokio::task::spawn_blocking(move || overlay::linux::has_clients(pid));
+        let has_clients = has_clients.await.ok()?;
+        match node.runtime.stop_signal(id).ok()?.delivery {
+            // A program that was just starting has set its handler in time, or an init waits for signals again.
+            Delivery::Received => return None,
+            Delivery::Dropped if !has_clients => return Some(()),
+            Delivery::Dropped | Delivery::Unknown => tokio::time::sleep(CLIENTS_INTERVAL).await,
+        }
     }
 }
 

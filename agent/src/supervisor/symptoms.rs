@@ -5,6 +5,7 @@ use super::task_state::Input;
 use crate::node_context::NodeContext;
 use api::model::{Reason, seconds_text};
 use api::text::memory;
+use runtime::Delivery;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -36,18 +37,26 @@ pub(super) fn slow_stop(
     node: &NodeContext,
     assigned: &AssignedTask,
 ) -> impl Future<Output = Option<Input>> + use<> {
-    let signal = node.runtime.stop_signal(&assigned.task.id.to_string());
+    let runtime = node.runtime.clone();
+    let id = assigned.task.id.to_string();
+    let before = runtime.stop_signal(&id);
     let grace_ms = assigned.stop_grace_ms();
     async move {
-        let (signal, deaf) = signal
-            .ok()
-            .filter(|_| Duration::from_millis(grace_ms) > SLOW_STOP)?;
+        let before = before.ok()?;
+        if Duration::from_millis(grace_ms) <= SLOW_STOP {
+            return None;
+        }
         sleep(SLOW_STOP).await;
+        let delivery = match before.delivery {
+            Delivery::Unknown => runtime.stop_signal(&id).ok()?.delivery,
+            known => known,
+        };
+        let signal = before.signal;
         let grace = seconds_text(grace_ms);
-        Some(Input::Symptom(match deaf.is_some() {
-            true => Reason::IgnoresSignal.with(format!(" {signal}, so it is killed after {grace}")),
-            false => Reason::StopsSlowly
-                .with(format!(" {signal}, and has a stop_grace_period of {grace}")),
+        Some(Input::Symptom(if delivery == Delivery::Received {
+            Reason::StopsSlowly.with(format!(" {signal}, and has a stop_grace_period of {grace}"))
+        } else {
+            Reason::IgnoresSignal.with(format!(" {signal}, so it is killed after {grace}"))
         }))
     }
 }

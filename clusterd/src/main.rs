@@ -97,7 +97,12 @@ fn allow_open_files() {
 
 fn start(cli: cli::Cli) -> anyhow::Result<()> {
     match &cli.command {
-        None => async_runtime()?.block_on(run::run(cli)),
+        None => {
+            let runtime = async_runtime()?;
+            let ended = runtime.block_on(run::run(cli));
+            rpc::shut_down(runtime);
+            ended
+        }
         Some(Command::Install) => install::install(&cli),
         Some(Command::Uninstall) => install::uninstall(&cli),
         Some(Command::StopContainers) => async_runtime()?.block_on(stop_containers::run(&cli)),

@@ -28,7 +28,7 @@ pub mod tcp;
 mod testing;
 pub mod tls;
 
-pub use blocking::blocking;
+pub use blocking::{blocking, shut_down};
 pub use clock::now;
 
 /// Largest message between managers, and from the command line to a manager, bytes.

@@ -1,6 +1,7 @@
 //! Parsing and formatting of times and durations.
 
 use anyhow::{Result, bail};
+use api::syntax::time::{self, Context, LaterToday};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
@@ -43,81 +44,53 @@ pub fn parse_duration(text: &str) -> Result<std::time::Duration> {
     }
 }
 
-/// Parses a point in time, given as a duration before now (`10m`, `1h30m`), as a timestamp (`2026-01-02T03:04:05Z`), or in
-/// this machine's time zone (`2026-01-02`, `2026-01-02 03:04`, `10:00`, `yesterday`, `yesterday 10:00`), into milliseconds since the epoch. An earlier time becomes the epoch.
+/// Parses a point in time into milliseconds since the epoch. One without a zone is in this machine's.
 ///
 /// # Errors
-/// If the text is none of these.
+/// If the text means no moment, or several.
 pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
-    parse_time_in(text, now, TimeZone::system)
+    Ok(parse_here(text, now, LaterToday::Yesterday)?.as_millisecond())
 }
 
-/// Does the same as [`parse_time`] for a time to which data returns, and prints how it reads one of another zone than UTC.
+/// Does the same as [`parse_time`] for a time to which data returns, and prints the result.
 ///
 /// # Errors
-/// Also for a time of day that has not come yet. It may be of another zone, and yesterday's would undo a day.
+/// Also for a time of day that has not come yet.
 pub fn parse_restore_time(text: &str) -> Result<i64> {
-    let (now, zone) = (Timestamp::now(), TimeZone::system());
-    let at = restore_time(text, now, &zone)?;
-    if !zone.to_offset(now).is_zero() {
-        let local = Timestamp::from_millisecond(at)?.to_zoned(zone);
-        crate::screen::print(format_args!(
-            "{} here is {}.",
-            local.strftime("%F %T %Z"),
-            format_timestamp(at)
-        ));
-    }
+    let now = Timestamp::now();
+    let at = parse_here(text, now, LaterToday::Refused)?.as_millisecond();
+    let understood = describe(Timestamp::from_millisecond(at)?, now, TimeZone::system());
+    crate::screen::print(format_args!("--at is {understood}."));
     Ok(at)
 }
 
-fn restore_time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<i64> {
-    // PostgreSQL's log ends its times with `UTC`.
-    let (bare, zone) = match text.strip_suffix("UTC").or(text.strip_suffix('Z')) {
-        Some(bare) => (bare.trim(), TimeZone::UTC),
-        None => (text.trim_end_matches("ago").trim(), zone.clone()),
+fn parse_here(text: &str, now: Timestamp, later_today: LaterToday) -> Result<Timestamp> {
+    let context = Context {
+        now,
+        zone: Some(TimeZone::system()),
+        later_today,
     };
-    if recent(&format!("today {bare}"), now, || zone.clone()).is_some_and(|today| today > now) {
-        let clock = now.to_zoned(zone).strftime("%T %Z");
-        bail!(
-            api::message!("{text} has not come yet, because it is {clock} now"; "for yesterday, use --at 'yesterday {text}'")
-        );
-    }
-    parse_time_in(bare, now, || zone.clone())
-}
-
-fn parse_time_in(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Result<i64> {
-    let local = |_| zone().to_timestamp(text.parse()?);
-    if let Ok(at) = text.parse::<Timestamp>().or_else(local) {
-        return Ok(at.as_millisecond().max(0));
-    }
-    if let Some(at) = recent(text, now, &zone) {
-        return Ok(at.as_millisecond());
-    }
-    match length(text) {
-        Some(back) => Ok(now
-            .checked_sub(back)
-            .map_or(0, |at| at.as_millisecond().max(0))),
-        _ => bail!(
-            "invalid time {text:?}: use a duration before now (10m, 1h30m), a time of day (10:00), yesterday, a date (2026-01-02) or a timestamp (2026-01-02T03:04:05Z)"
-        ),
+    match time::parse(text, &context) {
+        Ok(at) => Ok(at),
+        Err(refusal) => bail!(refusal),
     }
 }
 
-/// Reads `today` or `yesterday`, a time of day, or both. A time alone is the last one that has passed.
-fn recent(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Option<Timestamp> {
-    let text = text.to_lowercase();
-    let mut days = [("today", 0), ("yesterday", 1)].into_iter();
-    let day = days.find_map(|(word, back)| Some((text.strip_prefix(word)?.trim(), back)));
-    let time = match day.map_or(&*text, |it| it.0) {
-        "" if day.is_some() => jiff::civil::Time::midnight(),
-        clock => ["%H:%M", "%H:%M:%S"]
-            .iter()
-            .find_map(|it| jiff::civil::Time::strptime(it, clock).ok())?,
+/// Returns a time in UTC with its age, and in the user's zone if that is another one.
+fn describe(at: Timestamp, now: Timestamp, zone: TimeZone) -> String {
+    let age = if at > now {
+        "in the future".to_owned()
+    } else {
+        ago(at.as_millisecond(), now)
     };
-    let now = now.to_zoned(zone());
-    let back = day.map_or(i32::from(time > now.time()), |it| it.1);
-    let date = now.date().checked_sub(jiff::Span::new().days(back)).ok()?;
-    now.time_zone().to_timestamp(date.to_datetime(time)).ok()
+    let local = at.to_zoned(zone);
+    if local.offset().is_zero() {
+        return format!("{at} ({age})");
+    }
+    format!(
+        "{at} ({age}), which is {} here",
+        local.strftime("%F %T%.f %Z")
+    )
 }
 
 /// Parses a duration of at least one millisecond, such as `1s` or `500ms`, into milliseconds.
@@ -178,32 +151,6 @@ mod tests {
             now.as_millisecond()
         );
         assert!(parse_time("tomorrow", now).is_err());
-        let (noon, zone) = ("2026-01-02T11:00:00Z".parse().unwrap(), || {
-            TimeZone::fixed(jiff::tz::offset(1))
-        });
-        for (text, expected) in [
-            ("10:00", "2026-01-02T09:00:00Z"),
-            ("9:05:30", "2026-01-02T08:05:30Z"),
-            ("13:00", "2026-01-01T12:00:00Z"),
-            ("today", "2026-01-01T23:00:00Z"),
-            ("Yesterday", "2025-12-31T23:00:00Z"),
-            ("yesterday 10:00", "2026-01-01T09:00:00Z"),
-        ] {
-            assert_eq!(
-                format_timestamp(parse_time_in(text, noon, zone).unwrap()),
-                expected
-            );
-        }
-    }
-
-    #[test]
-    fn a_date_without_an_offset_is_local() {
-        let zone = || TimeZone::fixed(jiff::tz::offset(2));
-        let read = |text| parse_time_in(text, Timestamp::MAX, zone).map(format_timestamp);
-        assert_eq!(read("2026-01-02").unwrap(), "2026-01-01T22:00:00Z");
-        assert_eq!(read("2026-01-02 03:04").unwrap(), "2026-01-02T01:04:00Z");
-        assert_eq!(read("2026-01-02T03:04Z").unwrap(), "2026-01-02T03:04:00Z");
-        assert!(read("2026-02-30").is_err());
     }
 
     #[test]
@@ -224,31 +171,14 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_takes_yesterday_only_by_name() {
-        let (now, zone) = (
-            "2026-01-02T12:00:00Z".parse().unwrap(),
-            TimeZone::get("Europe/Berlin").unwrap(),
+    fn the_time_of_a_restore_is_shown_with_its_age_and_in_both_zones() {
+        let now = "2026-01-02T12:00:00Z".parse().unwrap();
+        let at = "2026-01-02T11:49:00.123Z".parse().unwrap();
+        let in_utc = "2026-01-02T11:49:00.123Z (10 minutes ago)";
+        assert_eq!(describe(at, now, TimeZone::UTC), in_utc);
+        assert_eq!(
+            describe(at, now, TimeZone::get("Europe/Berlin").unwrap()),
+            format!("{in_utc}, which is 2026-01-02 12:49:00.123 CET here")
         );
-        let read = |text| {
-            restore_time(text, now, &zone)
-                .map(format_timestamp)
-                .map_err(|error| error.to_string())
-        };
-        for text in [
-            "12:50",
-            "11:50 UTC",
-            "2026-01-02 11:50:00.123 UTC",
-            "2026-01-02T11:50:00Z",
-            "10 minutes ago",
-            "10m",
-        ] {
-            assert_eq!(read(text).as_deref(), Ok("2026-01-02T11:50:00Z"), "{text}");
-        }
-        assert!(
-            read("13:01")
-                .unwrap_err()
-                .contains("--at 'yesterday 13:01'")
-        );
-        assert_eq!(read("yesterday 13:01").unwrap(), "2026-01-01T12:01:00Z");
     }
 }

@@ -6,3 +6,4 @@ pub mod mount;
 pub mod port;
 pub mod route;
 pub mod size;
+pub mod time;

@@ -31,11 +31,12 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let mut filters = BTreeMap::from([("dangling", vec![if args.all { "false" } else { "true" }])]);
+    let mut filters = BTreeMap::from([("dangling", vec![(!args.all).to_string()])]);
     for filter in &args.filter {
         match filter.split_once('=') {
-            Some((key @ ("until" | "label" | "label!"), value)) => {
-                filters.entry(key).or_default().push(value)
+            Some(("until", time)) => filters.entry("until").or_default().push(for_node(time)?),
+            Some((key @ ("label" | "label!"), value)) => {
+                filters.entry(key).or_default().push(value.to_owned())
             }
             _ => bail!("invalid filter `{filter}`; write until=24h, label=KEY or label!=KEY"),
         }
@@ -57,6 +58,16 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         "freed {}",
         output::bytes(pruned.space_reclaimed.unwrap_or(0).unsigned_abs())
     ))
+}
+
+/// Returns a time in a form that doesn't depend on the node's zone.
+fn for_node(time: &str) -> Result<String> {
+    // Docker's filter also takes any number of seconds since 1970, and a negative duration.
+    if time.starts_with('-') || time.parse::<f64>().is_ok() {
+        return Ok(time.to_owned());
+    }
+    let ms = crate::time::parse_time(time, jiff::Timestamp::now())?;
+    Ok(jiff::Timestamp::from_millisecond(ms)?.to_string())
 }
 
 fn confirm(all: bool) -> Result<bool> {

@@ -2,6 +2,7 @@
 
 use crate::fields::Fields;
 use crate::view::text;
+use api::syntax::time::{self, Context, LaterToday};
 use tonic::Status;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,17 +93,17 @@ impl Action {
         self.value.parse().map_err(invalid)
     }
 
+    /// Returns the value as a time. It has to name its zone, because that of the browser is unknown.
     pub fn time(&self) -> Result<i64, Status> {
-        let invalid = |_| {
-            Status::invalid_argument(format!(
-                "{:?} is no time with a zone; write it like 2026-01-02T14:31:50Z",
-                self.value
-            ))
+        let context = Context {
+            now: jiff::Timestamp::now(),
+            zone: None,
+            later_today: LaterToday::Refused,
         };
-        self.value
-            .parse()
-            .map(jiff::Timestamp::as_millisecond)
-            .map_err(invalid)
+        match time::parse(&self.value, &context) {
+            Ok(at) => Ok(at.as_millisecond()),
+            Err(refusal) => Err(Status::invalid_argument(refusal.to_string())),
+        }
     }
 
     /// Returns the command line with the same effect.

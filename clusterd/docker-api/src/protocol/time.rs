@@ -1,42 +1,39 @@
 //! Times in requests and responses.
 
 use super::error::{ApiError, Result};
-use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
+use api::syntax::time::{self, Context, LaterToday};
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
 /// Time of something that hasn't happened.
 pub(crate) const NEVER: &str = "0001-01-01T00:00:00Z";
 
-/// Parses seconds since 1970 with a fraction, RFC 3339, a local date, or a duration before now such as `24h`.
+/// Parses a time like `clusterctl`, or in one of the two further forms of Docker's API.
 pub(crate) fn parse(text: &str) -> Result<Timestamp> {
-    let seconds = || {
-        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-        Timestamp::new(
-            whole.parse().ok()?,
-            format!("{fraction:0<9.9}").parse().ok()?,
-        )
-        .ok()
+    let now = Timestamp::now();
+    if let Some(at) = seconds_since_epoch(text).or_else(|| negative_age(text, now)) {
+        return Ok(at);
+    }
+    let context = Context {
+        now,
+        zone: Some(TimeZone::system()),
+        later_today: LaterToday::Yesterday,
     };
-    seconds()
-        .or_else(|| text.parse().ok())
-        .or_else(|| {
-            TimeZone::system()
-                .to_timestamp(text.parse::<DateTime>().ok()?)
-                .ok()
-        })
-        .or_else(|| {
-            let back = text.parse::<SignedDuration>().ok()?;
-            let farthest = match back.is_negative() {
-                true => Timestamp::MAX,
-                false => Timestamp::UNIX_EPOCH,
-            };
-            let at = Timestamp::now().checked_sub(back).unwrap_or(farthest);
-            Some(at.max(Timestamp::UNIX_EPOCH))
-        })
-        .ok_or_else(|| {
-            ApiError::invalid(format!(
-                "{text:?} is not a time; write 2025-01-31T12:00:00Z, 1738324800 or 24h"
-            ))
-        })
+    time::parse(text, &context).map_err(ApiError::invalid)
+}
+
+fn seconds_since_epoch(text: &str) -> Option<Timestamp> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let nanos = format!("{fraction:0<9.9}").parse().ok()?;
+    Timestamp::new(whole.parse().ok()?, nanos).ok()
+}
+
+/// Reads a duration such as `-10m`, which is a time in the future.
+fn negative_age(text: &str, now: Timestamp) -> Option<Timestamp> {
+    if !text.starts_with('-') {
+        return None;
+    }
+    let age: SignedDuration = text.parse().ok()?;
+    Some(now.checked_sub(age).unwrap_or(Timestamp::MAX))
 }
 
 /// Formats a time as RFC 3339 with nine digits.

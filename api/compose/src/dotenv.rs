@@ -10,7 +10,7 @@
 //!
 //! In the format `raw`, everything after the `=` is the value.
 
-use super::interpolate;
+use super::{encoding, interpolate};
 use std::collections::HashMap;
 
 /// Maximum length of a value in bytes.
@@ -25,7 +25,7 @@ pub(super) enum Format {
 
 /// Variable of an env file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Variable {
+pub struct Variable {
     pub line: u64,
     pub name: String,
     /// Absent if the file has only the name, and the caller has no such variable.
@@ -34,12 +34,25 @@ pub(super) struct Variable {
 
 /// Variables and problems of an env file. Values may be secret: problems show none, except an invalid variable in one.
 #[derive(Debug, Default)]
-pub(super) struct EnvFile {
+pub struct EnvFile {
     pub variables: Vec<Variable>,
     /// Errors by line.
     pub faults: Vec<(u64, String)>,
     /// Names of unset variables in values, by line.
     pub unset: Vec<(u64, String)>,
+}
+
+impl EnvFile {
+    /// Reads an env file that belongs to no Compose file. Its values can use only its own variables.
+    ///
+    /// # Errors
+    /// If the file is not text.
+    pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        let text = encoding::decode(bytes).map_err(|error| {
+            format!("line {}: {}; {}", error.line, error.problem, encoding::CURE)
+        })?;
+        Ok(parse(&text, Format::Compose, &|_| None))
+    }
 }
 
 /// Parses an env file. `lookup` returns the variables of the caller, which win over earlier ones of the file.

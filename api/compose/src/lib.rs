@@ -49,6 +49,7 @@ mod volumes;
 mod tests;
 
 pub use api::yaml::Position;
+pub use dotenv::{EnvFile, Variable};
 pub use error::{ComposeError, Lack, Warning};
 pub use service::build::Build;
 

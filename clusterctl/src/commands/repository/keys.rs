@@ -3,6 +3,7 @@
 use crate::passphrase::prompt;
 use anyhow::{Context, Result, bail};
 use api::proto::RepositorySecrets;
+use compose::{EnvFile, Variable};
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
@@ -60,16 +61,17 @@ impl BucketArgs {
             };
         };
         let failed = || format!("can't read the keys from {}", path.display());
-        let text = Zeroizing::new(std::fs::read_to_string(path).with_context(failed)?);
-        parse(&text).map(Some).with_context(failed)
+        let bytes = Zeroizing::new(std::fs::read(path).with_context(failed)?);
+        parse(&bytes).map(Some).with_context(failed)
     }
 
     /// Returns the region, or an empty text.
     pub fn region(&self) -> String {
         let beside_keys = || match &self.keys_file {
             Some(path) => {
-                let text = Zeroizing::new(std::fs::read_to_string(path).ok()?);
-                values(&text, REGION).next().map(str::to_owned)
+                let bytes = Zeroizing::new(std::fs::read(path).ok()?);
+                let file = EnvFile::read(&bytes).ok()?;
+                named(&file, REGION).first()?.value.clone()
             }
             None => std::env::var(ACCESS_KEY).and(std::env::var(REGION)).ok(),
         };
@@ -96,29 +98,48 @@ fn pair(access_key: &str, secret_key: &str) -> RepositorySecrets {
     }
 }
 
-/// Returns the values of a variable, as a shell script or AWS's file of credentials has them.
-fn values<'t>(text: &'t str, wanted: &str) -> impl Iterator<Item = &'t str> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let pairs = lines.filter_map(|line| line.split_once('='));
-    let named = pairs.filter(move |(name, _)| {
-        let name = name.trim().trim_start_matches("export ");
-        name.eq_ignore_ascii_case(wanted)
-    });
-    named.map(|(_, value)| value.trim().trim_matches(['"', '\'']))
+/// Returns the lines that give a variable a value. AWS's file of credentials has the names in lower case.
+fn named<'f>(file: &'f EnvFile, name: &str) -> Vec<&'f Variable> {
+    let variables = file.variables.iter();
+    variables
+        .filter(|variable| variable.name.eq_ignore_ascii_case(name) && variable.value.is_some())
+        .collect()
 }
 
-fn parse(text: &str) -> Result<RepositorySecrets> {
-    if values(text, SESSION_TOKEN).any(|token| !token.is_empty()) {
+fn parse(bytes: &[u8]) -> Result<RepositorySecrets> {
+    let file = EnvFile::read(bytes).map_err(anyhow::Error::msg)?;
+    let tokens = named(&file, SESSION_TOKEN);
+    if tokens
+        .iter()
+        .any(|token| token.value.as_deref() != Some(""))
+    {
         bail!(TEMPORARY);
     }
-    let find = |wanted: &str| {
-        let mut values = values(text, wanted);
-        match (values.next(), values.next()) {
-            (Some(value), None) if !value.is_empty() => Ok(value),
-            _ => bail!("it needs exactly one line {wanted}=…"),
+    Ok(pair(key(&file, ACCESS_KEY)?, key(&file, SECRET_KEY)?))
+}
+
+/// Returns the only value of a variable. Other lines may be invalid, like those of a shell script. No error shows a value.
+fn key<'f>(file: &'f EnvFile, name: &str) -> Result<&'f str> {
+    match (named(file, name).as_slice(), file.faults.first()) {
+        ([only], _) if file.unset.iter().any(|(line, _)| *line == only.line) => {
+            bail!(
+                "line {}: the $ in {name} starts a variable; put the key in single quotes",
+                only.line
+            )
         }
-    };
-    Ok(pair(find(ACCESS_KEY)?, find(SECRET_KEY)?))
+        (
+            [
+                Variable {
+                    value: Some(value), ..
+                },
+            ],
+            _,
+        ) if !value.is_empty() => Ok(value),
+        ([], Some((line, _))) => {
+            bail!("it has no {name}, and line {line} is invalid; write {name}='KEY'")
+        }
+        _ => bail!("it needs exactly one line {name}=…"),
+    }
 }
 
 #[cfg(test)]
@@ -130,10 +151,31 @@ mod tests {
         for text in [
             "export AWS_ACCESS_KEY_ID=id\nexport AWS_SECRET_ACCESS_KEY='a=b'\n",
             "[default]\naws_access_key_id = id\naws_secret_access_key = a=b",
+            "AWS_ACCESS_KEY_ID=id # of backups\r\nAWS_SECRET_ACCESS_KEY=\"a=b\"\t# since May\r\n",
+            "set -a\n# AWS_ACCESS_KEY_ID=old\nAWS_ACCESS_KEY_ID: id\nAWS_SECRET_ACCESS_KEY=a=b\nAWS_SESSION_TOKEN= # none",
         ] {
-            assert_eq!(parse(text).unwrap(), pair("id", "a=b"));
-            let twice = parse(&format!("{text}\n{text}")).unwrap_err();
+            assert_eq!(parse(text.as_bytes()).unwrap(), pair("id", "a=b"));
+            let twice = parse(format!("{text}\n{text}").as_bytes()).unwrap_err();
             assert!(twice.to_string().contains("exactly one"));
+        }
+    }
+
+    #[test]
+    fn a_file_from_powershell_is_read() {
+        let text = "\u{feff}AWS_ACCESS_KEY_ID=id\r\nAWS_SECRET_ACCESS_KEY='a$b'\r\n";
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(parse(&bytes).unwrap(), pair("id", "a$b"));
+    }
+
+    #[test]
+    fn a_key_that_would_be_cut_is_refused_and_not_shown() {
+        for key in ["a$hidden", "'hidden", "${hidden"] {
+            let text = format!("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY={key}");
+            let error = parse(text.as_bytes()).unwrap_err().to_string();
+            assert!(
+                error.contains("line 2") && !error.contains("hidden"),
+                "{error}"
+            );
         }
     }
 }

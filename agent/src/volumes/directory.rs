@@ -1,10 +1,12 @@
 //! Directory of a volume: `_data` has its files, and `volume.json` its properties.
 
 use super::error::VolumeError;
-use super::seed::{copy_dir, is_empty};
+use super::seed::{copy_dir, is_empty, move_content};
 use std::fs::{self, DirBuilder};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use support::atomic_file;
 
 /// Number of files up to which the size of a volume is computed.
 const SIZE_FILES_MAX: usize = 50_000;
@@ -15,7 +17,7 @@ pub(super) fn data_path(dir: &Path) -> PathBuf {
 }
 
 /// Returns the directory with the files of the volume in `dir`. A new or empty one is filled with a copy of `seed`. `finish`
-/// runs before a new directory gets its name.
+/// runs before a new directory gets its name. The result survives a power loss.
 pub(super) fn open_or_create(
     name: &str,
     dir: &Path,
@@ -23,29 +25,55 @@ pub(super) fn open_or_create(
     finish: impl FnOnce() -> Result<(), VolumeError>,
 ) -> Result<PathBuf, VolumeError> {
     let data = data_path(dir);
-    if data.is_dir() {
-        fill(name, &data, seed)?;
-        return Ok(data);
-    }
     // Filled under a temporary name, so that an interrupted copy is not taken for the volume.
     let temporary = dir.join("_new");
-    remove_all(name, &temporary)?;
-    create_parent(name, dir)?;
-    DirBuilder::new()
-        .mode(0o755)
-        .create(&temporary)
-        .map_err(VolumeError::io(name, "create", &temporary))?;
-    let filled = match seed {
-        Some(seed) => copy_dir(seed, &temporary).map_err(VolumeError::io(name, COPY, &data)),
-        None => Ok(()),
+    let opened = if data.is_dir() {
+        fill_through(name, &temporary, &data, seed)
+    } else {
+        create_parent(name, dir)?;
+        stage(name, &temporary, seed)
+            .and_then(|()| finish())
+            .and_then(|()| {
+                atomic_file::rename(&temporary, &data)
+                    .and_then(|()| atomic_file::sync_name(dir))
+                    .map_err(VolumeError::io(name, "create", &data))
+            })
     };
-    if let Err(error) = filled.and_then(|()| finish()) {
-        // If this fails, the next attempt removes the directory.
-        let _ = fs::remove_dir_all(&temporary);
-        return Err(error);
+    // If this fails, the next attempt removes the directory.
+    let _ = fs::remove_dir_all(&temporary);
+    opened.map(|()| data)
+}
+
+/// Creates a temporary directory with a copy of `seed`.
+fn stage(name: &str, temporary: &Path, seed: Option<&Path>) -> Result<(), VolumeError> {
+    remove_all(name, temporary)?;
+    let created = DirBuilder::new().mode(0o755).create(temporary);
+    created.map_err(VolumeError::io(name, "create", temporary))?;
+    match seed {
+        Some(seed) => copy_dir(seed, temporary).map_err(VolumeError::io(name, COPY, temporary)),
+        None => Ok(()),
     }
-    fs::rename(&temporary, &data).map_err(VolumeError::io(name, "create", &data))?;
-    Ok(data)
+}
+
+/// Does the same as [`fill`], but the files appear only when all are on disk. Another container may have mounted `data`, so
+/// that directory itself stays.
+fn fill_through(
+    name: &str,
+    temporary: &Path,
+    data: &Path,
+    seed: Option<&Path>,
+) -> Result<(), VolumeError> {
+    let Some(seed) = seed else { return Ok(()) };
+    if !needs_seed(name, data, seed)? {
+        return Ok(());
+    }
+    stage(name, temporary, Some(seed))?;
+    let filled = match move_content(temporary, data) {
+        // The user has mounted another disk there.
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy_dir(seed, data),
+        moved => moved,
+    };
+    filled.map_err(VolumeError::io(name, COPY, data))
 }
 
 const COPY: &str = "copy the image's files into";
@@ -60,13 +88,23 @@ pub(super) fn create_parent(name: &str, dir: &Path) -> Result<(), VolumeError> {
 /// Copies the image's files into an existing volume that is still empty. So the services of a volume may start in any order.
 pub(super) fn fill(name: &str, data: &Path, seed: Option<&Path>) -> Result<(), VolumeError> {
     let Some(seed) = seed else { return Ok(()) };
-    let read = |dir| is_empty(dir).map_err(VolumeError::io(name, "read", dir));
-    // An empty directory of the image passes on its owner, unless the volume has one.
-    let is_roots = |dir| fs::metadata(dir).is_ok_and(|meta| meta.uid() == 0);
-    if !read(data)? || (read(seed)? && (is_roots(seed) || !is_roots(data))) {
+    if !needs_seed(name, data, seed)? {
         return Ok(());
     }
     copy_dir(seed, data).map_err(VolumeError::io(name, COPY, data))
+}
+
+fn needs_seed(name: &str, data: &Path, seed: &Path) -> Result<bool, VolumeError> {
+    if !is_empty(data).map_err(VolumeError::io(name, "read", data))? {
+        return Ok(false);
+    }
+    let has_files = !is_empty(seed).map_err(VolumeError::io(name, "read", seed))?;
+    // An empty directory of the image passes on its owner, unless the volume has one.
+    Ok(has_files || (belongs_to_root(data) && !belongs_to_root(seed)))
+}
+
+fn belongs_to_root(dir: &Path) -> bool {
+    fs::metadata(dir).is_ok_and(|meta| meta.uid() == 0)
 }
 
 /// Removes the files of a volume. An interrupted removal continues when a volume of this name is created or removed.
@@ -81,7 +119,7 @@ pub(super) fn remove_data(name: &str, dir: &Path) -> Result<(), VolumeError> {
 
 pub(super) fn remove_all(name: &str, path: &Path) -> Result<(), VolumeError> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(VolumeError::io(name, "remove", path)(error))
         }
         _ => Ok(()),

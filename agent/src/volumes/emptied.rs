@@ -83,7 +83,9 @@ impl Volumes {
                 "all files have disappeared, so the standby copies keep their instant"
             );
             write_identity(&dir, CopyId::random())
-                .and_then(|_| fs::rename(dir.join(HAD_FILES), dir.join(EMPTIED)))
+                .and_then(|_| {
+                    support::atomic_file::rename(&dir.join(HAD_FILES), &dir.join(EMPTIED))
+                })
                 .map_err(VolumeError::io(name, "write to", &dir))?;
             self.notify();
         }

@@ -7,10 +7,11 @@ use super::seed::{find_seed, is_empty};
 use super::slots::SlotDir;
 use super::{VolumeError, VolumeRecord, Volumes, in_root};
 use api::model::{Mount, covering_volume};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
+use support::atomic_file;
 
 /// Directory beside a volume's files, in which a folder is prepared before its rename.
 const SCRATCH: &str = "_inner";
@@ -67,7 +68,7 @@ impl Volumes {
                 let to = data_path(&dir).join(inside);
                 create_parent(name, &dir)?;
                 let created = to.parent().map_or(Ok(()), fs::create_dir_all);
-                (created.and_then(|()| fs::rename(files, &to))).map_err(failed())?;
+                (created.and_then(|()| atomic_file::rename(files, &to))).map_err(failed())?;
                 let reason =
                     format!("older files at {target}, which the image declares as a volume");
                 self.rename_aside((name, rpc::now()), &dir, VolumeRecord::default(), &reason)
@@ -98,14 +99,10 @@ impl Volumes {
             // A copy, because a release without the named volume may return.
             let scratch = self.dir_of(name).join(SCRATCH);
             remove_all(name, &scratch)?;
-            let sync = || {
-                let synced = File::open(&scratch).and_then(|dir| Ok(nix::unistd::syncfs(&dir)?));
-                synced.map_err(failed())
-            };
             // Without room for it, the files themselves move.
-            let copy = open_or_create(name, &scratch, Some(&files), sync)
+            let copy = open_or_create(name, &scratch, Some(&files), || Ok(()))
                 .or_else(|error| outside.ok_or(error))?;
-            fs::rename(copy, &place).map_err(failed())?;
+            atomic_file::rename(&copy, &place).map_err(failed())?;
             remove_all(name, &scratch)
         })
     }

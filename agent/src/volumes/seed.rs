@@ -5,10 +5,14 @@ use super::in_root;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
+use support::atomic_file;
+
+/// Up to this number, files and directories are synced singly, which doesn't wait for the data of other volumes.
+const SINGLE_SYNCS_MAX: usize = 64;
 
 /// Returns the image's directory at `target`, if there is one. Links are followed as in the container.
 pub(super) fn find_seed(rootfs: &Path, target: &str) -> Option<PathBuf> {
@@ -23,23 +27,49 @@ pub(super) fn is_empty(dir: &Path) -> io::Result<bool> {
 }
 
 /// Copies the content of a directory with owners, modes, times, extended attributes and hard links. Skips sockets, which
-/// work only for the program that has made them.
+/// work only for the program that has made them. Returns once the copy is on disk.
 pub(super) fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
-    Copy::default().dir(from, to)
+    let mut copy = Copy::default();
+    copy.dir(from, to)?;
+    if copy.unsynced.len() > SINGLE_SYNCS_MAX {
+        return Ok(nix::unistd::syncfs(File::open(to)?)?);
+    }
+    copy.unsynced.iter().try_for_each(atomic_file::sync)
+}
+
+/// Moves the content and the attributes of a directory to another one of the same mount, and waits until that is on disk.
+pub(super) fn move_content(from: &Path, to: &Path) -> io::Result<()> {
+    let meta = fs::symlink_metadata(from)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        fs::rename(entry.path(), to.join(entry.file_name()))?;
+    }
+    copy_attributes(from, to, &meta)?;
+    atomic_file::sync(&File::open(to)?)
 }
 
 #[derive(Default)]
 struct Copy {
     /// Copies of files with several names, by device and inode of the original.
     links: BTreeMap<(u64, u64), PathBuf>,
+    /// The first files and directories of the copy.
+    unsynced: Vec<File>,
 }
 
 impl Copy {
+    fn sync_later(&mut self, path: &Path) -> io::Result<()> {
+        if self.unsynced.len() <= SINGLE_SYNCS_MAX {
+            self.unsynced.push(File::open(path)?);
+        }
+        Ok(())
+    }
+
     fn dir(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
             self.entry(&entry.path(), &to.join(entry.file_name()))?;
         }
+        self.sync_later(to)?;
         copy_attributes(from, to, &fs::symlink_metadata(from)?)
     }
 
@@ -64,6 +94,7 @@ impl Copy {
             symlink(fs::read_link(from)?, to)?;
         } else if kind.is_file() {
             fs::copy(from, to)?;
+            self.sync_later(to)?;
         } else {
             let kind = SFlag::from_bits_truncate(meta.mode() & SFlag::S_IFMT.bits());
             mknod(to, kind, Mode::S_IRUSR, meta.rdev())?;

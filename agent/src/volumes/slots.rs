@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
+use support::atomic_file;
 
 /// Name of such a volume in errors.
 pub(super) const ANONYMOUS: &str = "(anonymous)";
@@ -153,7 +154,7 @@ impl SlotDir {
         };
         create_parent(ANONYMOUS, &self.dir)?;
         volumes.locked(&name, || {
-            fs::rename(volumes.dir_of(&name), &place)
+            atomic_file::rename(&volumes.dir_of(&name), &place)
                 .map_err(VolumeError::io(&name, "rename", &place))
         })?;
         volumes.notify();
@@ -200,7 +201,7 @@ impl SlotDir {
             create_parent(ANONYMOUS, &self.dir)?;
             let written = serde_json::to_vec(&more)
                 .map_err(Into::into)
-                .and_then(|json| fs::write(&file, json));
+                .and_then(|json| atomic_file::write(&file, &json));
             written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))?;
         }
         if more.is_empty() {
@@ -248,7 +249,8 @@ impl SlotDir {
                 self.volume(&mount.target),
             );
             if old.is_dir() && !new.exists() {
-                fs::rename(&old, &new).map_err(VolumeError::io(ANONYMOUS, "move", &old))?;
+                atomic_file::rename(&old, &new)
+                    .map_err(VolumeError::io(ANONYMOUS, "move", &old))?;
             }
         }
         Ok(())

@@ -15,6 +15,37 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     Options::DURABLE.write(path, content)
 }
 
+/// Renames a file or folder whose content is on disk, and waits until its new name is too.
+///
+/// # Errors
+/// If the rename or the sync fails.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_name(to)
+}
+
+/// Waits until the name of a new or renamed file or folder is on disk.
+///
+/// # Errors
+/// If its parent can't be opened or synced.
+pub fn sync_name(path: &Path) -> io::Result<()> {
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty());
+    sync(&File::open(folder.unwrap_or(Path::new(".")))?)
+}
+
+/// Waits until a file or folder is on disk. Succeeds on the network file systems that have no such call for folders.
+///
+/// # Errors
+/// If the disk fails.
+pub fn sync(file: &File) -> io::Result<()> {
+    match file.sync_all() {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOTSUP)) => Ok(()),
+        synced => synced,
+    }
+}
+
 /// Returns the path of a file's draft.
 #[must_use]
 pub fn draft_of(path: &Path) -> PathBuf {
@@ -67,10 +98,7 @@ impl Options {
         // Frees the space, which matters on a full disk. The first error is reported.
         replaced.inspect_err(|_| drop(fs::remove_file(&draft)))?;
         if self.is_durable {
-            let folder = path
-                .parent()
-                .filter(|folder| !folder.as_os_str().is_empty());
-            File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+            sync_name(path)?;
         }
         Ok(())
     }

@@ -61,7 +61,11 @@ pub async fn write_file(archive: impl AsyncBufRead + Unpin, path: &Path) -> Resu
         copied = copy(archive, &mut partial) => copied?,
         _ = interrupt.recv() => return Err(Interrupted("interrupted".into()).into()),
     }
-    partial.persist(path)?;
+    // The user may delete the original next.
+    support::atomic_file::sync(partial.as_file())?;
+    partial.persist(&path)?;
+    // Fails in a folder that the user may write to, but not read.
+    let _ = support::atomic_file::sync_name(&path);
     Ok(())
 }
 

@@ -118,5 +118,5 @@ async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> 
             return Err(Interrupted("interrupted".into()).into());
         }
     };
-    Ok(fs::rename(staged.path(), path)?)
+    Ok(support::atomic_file::rename(staged.path(), &path)?)
 }

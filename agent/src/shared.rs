@@ -13,6 +13,6 @@ pub use crate::running_task::{HealthReport, RunningTask, TaskEndpoint, TaskObser
 pub use crate::supervisor::{CheckResult, Prober};
 pub use crate::task_dir::TaskDir;
 pub use crate::volumes::{
-    ANONYMOUS_LABEL, PluginError, Removal, VolumeError, VolumeInfo, VolumeRecord, Volumes,
-    is_docker_installed,
+    ANONYMOUS_LABEL, BackgroundWork, Caches, PluginError, Removal, VolumeError, VolumeInfo,
+    VolumeRecord, Volumes, is_docker_installed, until_reserve,
 };

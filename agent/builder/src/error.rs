@@ -23,6 +23,10 @@ pub enum Error {
     /// Clients match this text.
     #[error("The command '{command:.300}' returned a non-zero code: {code}")]
     Exit { command: String, code: i32 },
+    #[error(
+        "the command ran out of memory, and was killed; add memory or swap to the node, or let the command run fewer jobs at once"
+    )]
+    OutOfMemory { code: i32 },
     #[error("can't {action} {}: {cause}", path.display())]
     Io {
         action: &'static str,

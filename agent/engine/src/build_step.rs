@@ -6,6 +6,7 @@ use crate::handle::create_dir;
 use crate::networks::EndpointRequest;
 use crate::record::{Config, NetworkMode, Record};
 use crate::{Engine, Error, Result, chroot, names};
+use agent::shared::until_reserve;
 use api::model::ContainerSpec;
 use runtime::logs::Stream;
 use std::collections::BTreeSet;
@@ -23,14 +24,24 @@ pub struct Step {
     pub network: String,
 }
 
+/// End of a step's command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepEnd {
+    Exited(i32),
+    /// The command has failed after the kernel had killed one of its processes.
+    OutOfMemory(i32),
+    /// The command was killed when only the reserve of the disk was left.
+    DiskAlmostFull,
+}
+
 impl Engine {
-    /// Runs a step, sends its output and returns its exit code. Leaves no mount points in the root file system.
+    /// Runs a step as background work, and sends its output. Leaves no mount points in the root file system.
     pub async fn run_step(
         &self,
         step: Step,
         output: mpsc::Sender<(Stream, Vec<u8>)>,
         cancel: &CancellationToken,
-    ) -> Result<i32> {
+    ) -> Result<StepEnd> {
         let Step {
             rootfs,
             spec,
@@ -40,6 +51,11 @@ impl Engine {
             spec,
             ..Config::default()
         };
+        let chosen_shares = config.spec.resources.cpu_shares;
+        config.spec.make_background();
+        if chosen_shares.is_some() {
+            config.spec.resources.cpu_shares = chosen_shares;
+        }
         config.spec.logging.driver = "none".to_owned();
         match network.as_str() {
             "host" => config.network = NetworkMode::Host,
@@ -83,10 +99,11 @@ impl Engine {
         rootfs: PathBuf,
         output: mpsc::Sender<(Stream, Vec<u8>)>,
         cancel: &CancellationToken,
-    ) -> Result<i32> {
+    ) -> Result<StepEnd> {
         let (launch, volumes) = (record.launch(&self.dir(&record.id)), self.volumes().clone());
         create_dir(&launch.dir)?;
         let (network, _) = self.join_network(record).await?;
+        let disk = rootfs.clone();
         let configure = move || {
             Ok((
                 launch.configure(&launch.files(rootfs, &volumes)?, &network)?,
@@ -102,11 +119,16 @@ impl Engine {
                     let _ = output.send(piece).await;
                 }
             }
-            Ok(self.runtime().wait(&record.id).await?.code)
+            let end = self.runtime().wait(&record.id).await?;
+            if end.oom_killed && end.code != 0 {
+                return Ok(StepEnd::OutOfMemory(end.code));
+            }
+            Ok(StepEnd::Exited(end.code))
         });
-        ended
-            .await
-            .unwrap_or_else(|| Err(Error::Failed("the build was cancelled".into())))
+        tokio::select! {
+            ended = ended => ended.unwrap_or_else(|| Err(Error::Failed("the build was cancelled".into()))),
+            () = until_reserve(&disk) => Ok(StepEnd::DiskAlmostFull),
+        }
     }
 }
 

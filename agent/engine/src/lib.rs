@@ -23,7 +23,7 @@ mod restart;
 mod volumes;
 
 pub use agent::shared::{CheckResult as HealthResult, Owner};
-pub use build_step::Step;
+pub use build_step::{Step, StepEnd};
 pub use container::{Container, Exec, ExecRequest, ExecState};
 pub use containers::{Streams, WaitFor};
 pub use error::{Error, Result};

@@ -262,8 +262,9 @@ pub(crate) fn remove(cgroups: &[PathBuf]) -> Result<()> {
     for dir in cgroups {
         remove_tree(dir).context(|| format!("can't remove the cgroup {}", dir.display()))?;
         if let Some(parent) = dir.parent().filter(|p| p.ends_with(CGROUP_PARENT)) {
-            // Both succeed only for the last container: a cgroup that is removed must be empty.
+            // These succeed only for the last container: a cgroup that is removed must be empty.
             let _ = fs::remove_dir(parent.join(SHIMS_CGROUP));
+            let _ = fs::remove_dir(parent.join(support::background::CGROUP));
             let _ = fs::remove_dir(parent);
         }
     }

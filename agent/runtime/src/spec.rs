@@ -177,6 +177,9 @@ pub struct ExecSpec {
     /// Starts the program anew for each byte on the standard input. Only for [`crate::RepeatedCommand`].
     #[serde(default)]
     pub repeated: bool,
+    /// Lets the process yield CPU time and memory to the container's other ones.
+    #[serde(default)]
+    pub background: bool,
 }
 
 /// Refuses an id that can't name a directory and a cgroup.

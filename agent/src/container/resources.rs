@@ -12,7 +12,7 @@ const CPU_PERIOD_US: u64 = 100_000;
 pub(super) fn resources(input: &ContainerInput<'_>) -> Result<Value, ContainerError> {
     let mut resources = limits(&input.spec.resources, input.support)?;
     // A rehearsal gets a limit on any node. It can do without, because the kernel kills it first.
-    if input.support.lacks_memory_controller && input.spec.oom_score_adj == Some(1_000) {
+    if input.support.lacks_memory_controller && input.spec.is_background() {
         resources["memory"] = Value::Null;
     }
     resources["devices"] = json!(devices::rules(input.spec, input.devices)?);

@@ -148,7 +148,7 @@ impl DiskMeter {
 
 impl Shared {
     fn run(&self) {
-        support::child::lower_priority();
+        support::background::lower_priority();
         loop {
             let result = self.measure();
             let has_ended = self.known.send_if_modified(|known| match &mut known.run {

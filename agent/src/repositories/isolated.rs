@@ -6,6 +6,7 @@ use crate::container::etc_files::EtcBase;
 use crate::launch::{ContainerNetwork, Launch};
 use crate::node_context::NodeContext;
 use crate::task_dir::TaskDir;
+use crate::volumes::until_reserve;
 use api::model::{ContainerSpec, CopyId};
 use images::Image;
 use overlay::linux::{Ns, loopback_up};
@@ -46,14 +47,12 @@ impl Isolated {
             id: dir.name().into(),
             name: dir.name().into(),
             hostname: spec.hostname.clone().unwrap_or_else(|| "localhost".into()),
-            spec: ContainerSpec {
-                oom_score_adj: Some(1_000),
-                ..spec
-            },
+            spec,
             image: image.config.clone(),
             dir: dir.clone(),
             slot: None,
         };
+        launch.spec.make_background();
         launch.image.volumes.clear();
         let own = Self {
             node: node.clone(),
@@ -90,6 +89,26 @@ impl Isolated {
 
     pub fn id(&self) -> &str {
         self.dir.name()
+    }
+
+    /// Waits for its end, and returns its exit code.
+    ///
+    /// # Errors
+    /// If it has failed for lack of memory, or must stop because the disk of `folder` is almost full. `work` names what it did.
+    pub async fn wait(&self, folder: &Path, work: &str) -> Result<i32, Status> {
+        let end = tokio::select! {
+            biased;
+            () = until_reserve(folder) => {
+                return Err(Status::resource_exhausted(format!("the disk became almost full while {work}")));
+            }
+            end = self.node.runtime.wait(self.id()) => end.map_err(refused)?,
+        };
+        if end.oom_killed && end.code != 0 {
+            return Err(refused(format!(
+                "memory ran out while {work}; add memory or swap, or restore on another node with --node"
+            )));
+        }
+        Ok(end.code)
     }
 
     /// Returns the end of its output.

@@ -128,15 +128,13 @@ pub(super) async fn run(
         )
         .await
     };
-    let until_full = async {
-        while volume_data::spare_bytes(folder).is_ok_and(|bytes| bytes > 0) {
-            sleep(POLL).await;
-        }
-    };
     let start = tokio::select! {
         biased;
-        () = until_full => return Err(Status::resource_exhausted("the disk became almost full while the dump was loaded")),
-        _ = node.runtime.wait(program.id()) => return Err(refused(format!("the program of service {} has ended before the dump was loaded{}", task.service_name, shown(&program.output())))),
+        ended = program.wait(folder, "the dump was loaded") => {
+            ended?;
+            let output = shown(&program.output());
+            return Err(refused(format!("the program of service {} has ended before the dump was loaded{output}", task.service_name)));
+        }
         loaded = load => loaded?,
     };
     if loader.needs_tables && lacks_tables(&start) {
@@ -159,8 +157,13 @@ pub(super) async fn run(
         .await
         .map_err(refused)?;
     if end.oom_killed || is_server && end.code == 137 {
+        let cause = if end.oom_killed {
+            "ran out of memory"
+        } else {
+            "was killed"
+        };
         return Err(refused(format!(
-            "the program of service {} was killed before it had saved the loaded data",
+            "the program of service {} {cause} before it had saved the loaded data",
             task.service_name
         )));
     }

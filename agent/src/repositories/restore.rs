@@ -8,17 +8,17 @@ use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::instant::{InstantError, Options, Source};
 use crate::volumes::{RestoredCopy, Volumes};
-use api::model::{CLONE_CPU_SHARES, CLONE_LABEL, Labels, Retained, short_snapshot};
+use api::model::{CLONE_LABEL, Labels, Retained, short_snapshot};
 use api::proto::{FillRequest, SwitchRequest};
 use api::{convert, proto};
-use repository::Restore;
+use repository::{Restore, Restored};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Time for which a call waits for the list that allows it, and for ended containers to be removed.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -48,6 +48,7 @@ pub(super) async fn fill(
     request: FillRequest,
     reporter: &Reporter,
 ) -> Result<(), Status> {
+    let _work = node.volumes.begin_background_work();
     let own_labels = Labels::from_iter(
         (!request.clone_id.is_empty()).then(|| (CLONE_LABEL.into(), request.clone_id.clone())),
     );
@@ -87,7 +88,7 @@ pub(super) async fn fill(
                 .await?;
                 return blocking(move || sync(&restore.target).map(|()| Labels::new())).await;
             }
-            let restored = link.run(restore.clone(), reporter).await?;
+            let restored = download(node, link, &restore, reporter).await?;
             let replay = Replay {
                 node,
                 link,
@@ -95,7 +96,6 @@ pub(super) async fn fill(
                 snapshot: &restored.snapshot,
                 restored: restore,
                 images: &request.images,
-                cpu_shares: (!own_labels.is_empty()).then_some(CLONE_CPU_SHARES),
             };
             replay.run(wanted.until, reporter).await?;
             Ok(snapshots::labels_of(&restored.snapshot, &wanted.source))
@@ -115,6 +115,25 @@ pub(super) async fn fill(
         }
     }
     Ok(())
+}
+
+/// Writes the files of a snapshot. If it is refused for its size, frees the node's caches and tries once more.
+async fn download(
+    node: &NodeContext,
+    link: &Link,
+    restore: &Restore,
+    reporter: &Reporter,
+) -> Result<Restored, Status> {
+    let refusal = match link.run(restore.clone(), reporter).await {
+        Err(status) if status.code() == Code::ResourceExhausted => status,
+        result => return result,
+    };
+    let has_begun = fs::read_dir(&restore.target)?.next().is_some();
+    if has_begun {
+        return Err(refusal);
+    }
+    rpc::blocking(|| node.volumes.free_caches(u64::MAX));
+    link.run(restore.clone(), reporter).await
 }
 
 fn sync(folder: &Path) -> io::Result<()> {

@@ -4,6 +4,7 @@ use super::assigned_task::AssignedTask;
 use super::task_network::{OWNER_LABEL, shared_namespace};
 use super::task_state::Exit;
 use crate::node_context::NodeContext;
+use crate::volumes::until_reserve;
 use api::model::Reason;
 use runtime::Delivery;
 use std::time::Duration;
@@ -61,14 +62,19 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
     let ended = node.runtime.wait(&id);
     tokio::pin!(ended);
     let mut lost_owner = false;
+    let mut lacks_space = false;
     let status = tokio::select! {
-            status = &mut ended => status,
-            () = owner_ended(node, assigned, &id) => {
-                lost_owner = true;
-    stop(node, assigned).await;
-                ended.await
-            }
-        };
+        status = &mut ended => status,
+        () = owner_ended(node, assigned, &id) => {
+            lost_owner = true;
+            stop(node, assigned).await;
+            ended.await
+        }
+        () = must_yield_disk(node, assigned) => {
+            lacks_space = true;
+            node.runtime.stop(&id, None, Duration::ZERO).await
+        }
+    };
     let is_restart = node.observer.is_restart(assigned.task.id);
     node.observer
         .ended(assigned.task.id, status.as_ref().ok().cloned());
@@ -85,6 +91,9 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
                 format!("stopped: the task whose {shared} it used has ended"),
             )
         }
+        Ok(status) if lacks_space => {
+            stopped(status, "stopped: the node's disk is almost full".into())
+        }
         Ok(status) if is_restart => stopped(status, Reason::RestartedByUser.to_string()),
         Ok(status) => Exit::new(&status, assigned.memory_bytes_max()),
         Err(error) => Exit {
@@ -92,6 +101,15 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
             message: error.to_string(),
         },
     }
+}
+
+/// Returns when the task of a clone or a restore test has to leave the disk's reserve to others. Never returns for another task.
+async fn must_yield_disk(node: &NodeContext, assigned: &AssignedTask) {
+    if !assigned.template.container.is_background() {
+        return std::future::pending().await;
+    }
+    let _work = node.volumes.begin_background_work();
+    until_reserve(&node.containers_dir).await;
 }
 
 /// Returns when the container has ended whose namespaces this one has joined. Never returns if there is none.

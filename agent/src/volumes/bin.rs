@@ -20,7 +20,6 @@ const AGE_MAX: Duration = Duration::from_hours(30 * 24);
 const VOLUMES_MAX: usize = 500;
 /// Interval at which the free space is checked while the bin has a volume.
 const INTERVAL: Duration = Duration::from_secs(2);
-const INODES_PERCENT_MAX: u32 = 95;
 
 /// The part of the bin that is in memory.
 #[derive(Debug)]
@@ -74,17 +73,8 @@ impl Volumes {
         moved
     }
 
-    /// Deletes the oldest volumes in the bin while the disk is almost full. Returns true if it has room then.
-    pub(super) fn make_room(&self) -> bool {
-        self.empty_while(|| {
-            crate::disk_usage::space(self.dir()).is_ok_and(|disk| {
-                crate::low_disk_bytes(disk.free_bytes, disk.size_bytes).is_some()
-                    || disk.inodes_percent > INODES_PERCENT_MAX
-            })
-        })
-    }
-
-    fn empty_while(&self, is_short: impl Fn() -> bool) -> bool {
+    /// Deletes the oldest volumes in the bin while space is short. Returns true if there is enough then.
+    pub(super) fn empty_bin_while(&self, is_short: impl Fn() -> bool) -> bool {
         let names = self.in_bin();
         let excess = names.len().saturating_sub(VOLUMES_MAX);
         let due = names
@@ -203,14 +193,14 @@ mod tests {
         for name in &names {
             volumes.create(name, &VolumeRecord::default()).unwrap();
         }
-        assert!(volumes.empty_while(|| false) && volumes.early_deletions().is_none());
+        assert!(volumes.empty_bin_while(|| false) && volumes.early_deletions().is_none());
         assert!(volumes.list(&[]).is_empty() && volumes.names_with_data().is_empty());
         let copy = RestoredCopy {
             name: "c".into(),
             id: api::model::CopyId(1),
         };
         volumes.choose_aside(&copy, &names[0]).unwrap();
-        assert!(volumes.empty_while(|| volumes.in_bin().len() > 2));
+        assert!(volumes.empty_bin_while(|| volumes.in_bin().len() > 2));
         assert_eq!(volumes.in_bin(), [names[0].as_str(), &names[2]]);
         assert_eq!(volumes.early_deletions().unwrap().name, "b");
         let restarted = Volumes::new(dir.path());

@@ -7,11 +7,13 @@ use super::directory::{
     self, create_parent, data_path, fill, open_or_create, remove_all, remove_data,
 };
 use super::error::VolumeError;
+use super::instant::StagingArea;
 use super::mount_table::mounts_in;
 use super::plugins::Plugins;
 use super::prepared_binds;
 use super::record::VolumeRecord;
 use super::retention::Retention;
+use super::tight_disk::TightDisk;
 use super::users::{VolumeUser, users, users_where};
 use crate::owner::Owner;
 use crate::task_dir::TaskDir;
@@ -49,6 +51,8 @@ struct Inner {
     retention: Retention,
     plugins: Plugins,
     bin: Bin,
+    staging_area: StagingArea,
+    tight_disk: TightDisk,
 }
 
 /// Way in which a volume is removed.
@@ -92,11 +96,21 @@ impl Volumes {
             retention: Retention::load(state_dir.join("agent/retained")),
             plugins,
             bin: Bin::load(state_dir.join("bin-emptied.json")),
+            staging_area: StagingArea::new(&state_dir.join("volumes")),
+            tight_disk: TightDisk::default(),
         }))
     }
 
     pub(super) fn bin(&self) -> &Bin {
         &self.0.bin
+    }
+
+    pub(super) fn staging_area(&self) -> &StagingArea {
+        &self.0.staging_area
+    }
+
+    pub(super) fn tight_disk(&self) -> &TightDisk {
+        &self.0.tight_disk
     }
 
     pub(super) fn plugins(&self) -> &Plugins {

@@ -9,11 +9,13 @@
 //! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `instant` copies volumes as they are at one instant.
+//! - `tight_disk` frees the node's disk, and `background` keeps our own work from filling it.
 //! - `plugins` has the volumes whose files a plugin provides.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
 mod aside;
+mod background;
 mod bin;
 mod copies;
 mod device;
@@ -36,9 +38,11 @@ mod retention;
 mod seed;
 mod slots;
 pub(crate) mod standby;
+mod tight_disk;
 mod tmpfs;
 mod users;
 
+pub use background::{BackgroundWork, until_reserve};
 pub use docker_folders::is_docker_installed;
 pub(crate) use docker_folders::notice as docker_folder_notice;
 pub use error::VolumeError;
@@ -49,3 +53,4 @@ pub use plugins::PluginError;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
 pub(crate) use restores::RestoredCopy;
 pub(crate) use slots::{SlotDir, name_for};
+pub use tight_disk::Caches;

@@ -29,7 +29,7 @@ mod walk;
 mod writeback;
 
 #[cfg(target_os = "linux")]
-pub use space::{AlmostFull, is_half_empty, needed_bytes, spare_bytes};
+pub use space::{AlmostFull, Meter, is_half_empty, needed_bytes, spare_bytes};
 #[cfg(target_os = "linux")]
 pub use sync::{Journal, Mirror, Progress, Round, Writers, file_versions, receive, send};
 

@@ -4,6 +4,7 @@ use super::{DeviceRequest, Labels, Mount, PinnedImage, Resources};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use support::background;
 
 /// Configuration of a container. An absent field takes the image's value.
 ///
@@ -103,6 +104,22 @@ pub struct ContainerSpec {
     /// Check that tells whether the container is healthy; absent for the image's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<HealthCheck>,
+}
+
+impl ContainerSpec {
+    /// Makes the container yield CPU time and memory to the user's services.
+    pub fn make_background(&mut self) {
+        self.oom_score_adj = Some(background::OOM_SCORE_ADJ);
+        self.resources.cpu_shares = Some(background::CPU_SHARES);
+        self.resources.oom_kill_disable = false;
+    }
+
+    /// Returns true after [`Self::make_background`].
+    #[must_use]
+    pub fn is_background(&self) -> bool {
+        self.oom_score_adj == Some(background::OOM_SCORE_ADJ)
+            && self.resources.cpu_shares == Some(background::CPU_SHARES)
+    }
 }
 
 /// Check of a container's health. An absent field takes the image's value, or else Docker's default.

@@ -7,8 +7,6 @@ use serde::Serialize;
 
 /// Label of a copy's volumes. Its value is [`StackClone::id`].
 pub const CLONE_LABEL: &str = "clusterd.copy";
-/// CPU weight of a copy's containers: an eighth of the default.
-pub const CLONE_CPU_SHARES: u64 = 128;
 
 /// Marks the stack of the record's name as a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]

@@ -1,5 +1,4 @@
-//! Limits for the processes that read the bytes of strangers. They yield to containers, are the first victims of a lack of
-//! memory, and leave no core file.
+//! Limits for the processes that read the bytes of strangers. They are [`crate::background`] work, and leave no core file.
 
 use std::ffi::CString;
 use std::fs::{self, Permissions};
@@ -19,9 +18,6 @@ pub const NOBODY: u32 = 65_534;
 const GROUP: u32 = 65_533;
 /// Path at which a program of [`User::Nobody`] finds its folder. Only root can enter the daemon's folders.
 pub const FOLDER: &str = "/dev/shm";
-const NICENESS: i32 = 5;
-/// The lowest level of the class "best effort". The class "idle" could starve a backup.
-const IO_PRIORITY: i32 = 2 << 13 | 7;
 /// The limit counts reserved memory too, such as the stacks of threads.
 const MEMORY_LIMIT_BYTES_MIN: u64 = 2 << 30;
 
@@ -34,26 +30,10 @@ pub enum User<'a> {
     Nobody(Option<&'a Path>),
 }
 
-/// Lets other work go before that of this thread, on processors and disks.
-pub fn lower_priority() {
-    // SAFETY: the calls take no pointers.
+/// Limits the memory of this process, and turns its core file off. A limit that is refused stays as it was. Safe after a fork.
+pub fn limit_memory() {
+    // SAFETY: each pointer is to a local value of the size that the call expects.
     unsafe {
-        libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS);
-        libc::syscall(libc::SYS_ioprio_set, 1, 0, IO_PRIORITY);
-    }
-}
-
-/// Applies the limits to this process, which has one thread. A limit that is refused stays as it was. Safe after a fork.
-pub fn limit_self() {
-    lower_priority();
-    // SAFETY: each pointer is to a local value or a literal, of the size that the call expects.
-    unsafe {
-        let score = libc::open(
-            c"/proc/self/oom_score_adj".as_ptr(),
-            libc::O_WRONLY | libc::O_CLOEXEC,
-        );
-        libc::write(score, c"1000".as_ptr().cast(), 4);
-        libc::close(score);
         let mut system: libc::sysinfo = std::mem::zeroed();
         libc::sysinfo(&raw mut system);
         let bytes = (system.totalram * u64::from(system.mem_unit) / 2).max(MEMORY_LIMIT_BYTES_MIN);
@@ -106,7 +86,8 @@ pub fn limit<'c>(command: &'c mut Command, user: User<'_>) -> &'c mut Command {
     let place = CString::new(FOLDER).unwrap_or_default();
 
     let prepare = move || {
-        limit_self();
+        crate::background::enter();
+        limit_memory();
         // SAFETY: the pointers are null, or to strings with their ends.
         unsafe {
             if let Some(folder) = &folder {

@@ -1,6 +1,7 @@
 //! Small helpers for all crates, also those that use no type of `api`.
 
 pub mod atomic_file;
+pub mod background;
 mod backoff;
 #[cfg(target_os = "linux")]
 pub mod child;

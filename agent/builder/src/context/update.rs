@@ -211,6 +211,7 @@ impl Listing {
                 }
             };
             if !piece.is_empty() {
+                writer.meter.take(piece.len() as u64).map_err(failed())?;
                 incoming.file.write_all(piece).map_err(failed())?;
                 incoming.hasher.update(piece);
                 incoming.bytes += piece.len() as u64;

@@ -105,7 +105,9 @@ async fn save(
         return Err(format!("the server returned {}", response.status()).into());
     }
     let (mut file, mut hasher) = (File::create(path)?, images::Hasher::default());
+    let mut meter = volume_data::Meter::after_first_bytes(path);
     while let Some(piece) = response.chunk().await? {
+        meter.take(piece.len() as u64)?;
         hasher.update(&piece);
         file.write_all(&piece)?;
     }

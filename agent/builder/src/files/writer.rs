@@ -10,6 +10,12 @@ use std::io::{self, Read};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
+use volume_data::Meter;
+
+/// Amount of a file that is copied between two checks of the free space.
+const PIECE_BYTES: u64 = 16 << 20;
+/// Disk space that is counted for each name.
+const ENTRY_BYTES: u64 = 4 << 10;
 
 /// User and group id.
 pub(crate) type Owner = (u32, u32);
@@ -45,6 +51,8 @@ pub(crate) struct Writer<'a> {
     /// Changes the mode of all files, as `chmod` does.
     pub chmod: Option<&'a str>,
     pub cancel: CancellationToken,
+    /// Stops the writes at the disk's reserve.
+    pub meter: Meter,
 }
 
 /// Sets owner and mode of a path that is no link.
@@ -61,6 +69,7 @@ impl<'a> Writer<'a> {
             owner: None,
             chmod: None,
             cancel: CancellationToken::new(),
+            meter: Meter::after_first_bytes(root),
         }
     }
 
@@ -111,12 +120,23 @@ impl<'a> Writer<'a> {
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
     }
 
+    fn copy_file(&mut self, from: &File, to: &mut File) -> io::Result<()> {
+        loop {
+            let copied = io::copy(&mut from.take(PIECE_BYTES), to)?;
+            self.meter.take(copied)?;
+            if copied < PIECE_BYTES {
+                return Ok(());
+            }
+        }
+    }
+
     fn create(
         &mut self,
         path: &Path,
         content: Content<'_>,
         attributes: &Attributes,
     ) -> io::Result<()> {
+        self.meter.take(ENTRY_BYTES)?;
         let is_dir = matches!(content, Content::Dir);
         let owner = self.owner.unwrap_or(attributes.owner);
         let mut mode = attributes.mode & 0o7777;
@@ -144,9 +164,7 @@ impl<'a> Writer<'a> {
             }
             Content::Dir => fs::create_dir(&at)?,
             Content::Special(kind, device) => mknod(&at, kind, Mode::empty(), device)?,
-            Content::File(mut file) => {
-                io::copy(&mut file, &mut File::create_new(&at)?)?;
-            }
+            Content::File(file) => self.copy_file(&file, &mut File::create_new(&at)?)?,
             Content::Stream(data) => write_content(data, None, File::create_new(&at)?)?,
             Content::Sparse(map, data) => write_content(data, Some(map), File::create_new(&at)?)?,
         }

@@ -74,7 +74,7 @@ pub(crate) fn check_platform(platform: Option<&str>) -> Result<()> {
 /// Adds the failed instruction to an error.
 fn locate(build: &Build<'_>, instruction: &Instruction, error: &Error) -> Error {
     let code = match error {
-        Error::Exit { code, .. } => Some(*code),
+        Error::Exit { code, .. } | Error::OutOfMemory { code } => Some(*code),
         _ => None,
     };
     Error::Dockerfile {

@@ -25,6 +25,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
+use support::background;
 
 pub(super) fn main(dir: &Path) -> i32 {
     let status = StatusPipe::take();
@@ -59,6 +60,11 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> 
         .ok_or("the container was removed")?;
     let exec = read_exec_spec(control).map_err(|e| e.to_string())?;
     let mut process = exec_process(&config, &exec)?;
+    let usual_oom_score = process.oom_score_adj().unwrap_or(0);
+    if exec.background {
+        background::lower_priority();
+        process.set_oom_score_adj(Some(background::OOM_SCORE_ADJ));
+    }
     let record: StartRecord = dir
         .read(START)
         .map_err(|e| with_causes(&e))?
@@ -119,6 +125,13 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> 
     let reaper = built
         .map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))?
         .as_raw();
+    if exec.background {
+        // The reaper must outlive its processes. Fails if it has ended.
+        let _ = fs::write(
+            format!("/proc/{reaper}/oom_score_adj"),
+            usual_oom_score.to_string(),
+        );
+    }
     Ok(ExecProcess {
         reaper,
         leader: sender_of_report(&reports).unwrap_or(reaper),

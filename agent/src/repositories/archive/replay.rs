@@ -12,7 +12,7 @@ use crate::repositories::link::{Link, Reporter};
 use crate::repositories::snapshots::describe;
 use crate::volumes::instant::shown;
 use api::message;
-use api::model::{ContainerSpec, Resources, data_title, nearest_times};
+use api::model::{ContainerSpec, data_title, nearest_times};
 use api::text::format_timestamp;
 use images::Image;
 use repository::postgres::{DataFolder, leave_archives};
@@ -42,8 +42,6 @@ pub(in crate::repositories) struct Replay<'a> {
     pub restored: Restore,
     /// Images to try after those of the snapshot.
     pub images: &'a [String],
-    /// CPU weight of the replay; absent for the default.
-    pub cpu_shares: Option<u64>,
 }
 
 impl Replay<'_> {
@@ -145,7 +143,7 @@ impl Replay<'_> {
             match found {
                 Ok(Some(image)) if !tried.contains(&image.id) => {
                     tried.push(image.id);
-                    match in_container(self.node, &image, folder, self.cpu_shares).await {
+                    match in_container(self.node, &image, folder).await {
                         Ok(position) => return Ok(position),
                         Err(status) => failure = failure.or(Some(status)),
                     }
@@ -163,7 +161,6 @@ async fn in_container(
     node: &Arc<NodeContext>,
     image: &Image,
     folder: &Path,
-    cpu_shares: Option<u64>,
 ) -> Result<u64, Status> {
     let owner = fs::metadata(folder).map_err(refused)?;
     let user = format!("{}:{}", owner.uid(), owner.gid());
@@ -173,10 +170,6 @@ async fn in_container(
         user: Some(user.clone()),
         working_dir: Some("/".into()),
         cap_drop: vec!["ALL".into()],
-        resources: Resources {
-            cpu_shares,
-            ..Resources::default()
-        },
         ..ContainerSpec::default()
     };
     let (container, _) = Isolated::start(node, (spec, image), |dir, _| {
@@ -198,12 +191,9 @@ async fn in_container(
             .into())
     })
     .await?;
-    let code = node
-        .runtime
-        .wait(container.id())
-        .await
-        .map_err(refused)?
-        .code;
+    let code = container
+        .wait(folder, "the database's WAL was replayed")
+        .await?;
     let output = container.output();
     let position = String::from_utf8_lossy(&output)
         .split('"')

@@ -19,6 +19,8 @@ const POLL: Duration = Duration::from_millis(100);
 const PENDING: &str = "after.json";
 /// Number of characters from the end of a command's output that a message shows.
 const SHOWN_MAX: usize = 300;
+/// Exit code after SIGKILL.
+const KILLED: i32 = 128 + libc::SIGKILL;
 
 /// A command in one container of a service on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +118,10 @@ impl Hook {
     ) -> Result<(), InstantError> {
         Err(self.failed(match ended {
             Some(Ok((0, _))) => return Ok(()),
+            Some(Ok((KILLED, output))) => format!(
+                "it was killed, most likely for lack of memory{}",
+                shown(&output)
+            ),
             Some(Ok((code, output))) => format!("exit code {code}{}", shown(&output)),
             Some(Err(error)) => error.to_string(),
             None => format!(

@@ -1,11 +1,13 @@
 //! An instant without a copy: the sources themselves, while no container can write to them.
 
+use super::InstantError;
 use super::source::{OpenSource, describe};
-use super::{InstantError, SPACE_CHECK_INTERVAL};
 use runtime::StartHold;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps writers from starting until it is dropped.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ impl InPlace {
     /// has taken a source away.
     pub(super) async fn ended(&self) -> InstantError {
         loop {
-            sleep(SPACE_CHECK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             if let Some(limit) = self.limit.filter(|limit| self.pause() > *limit) {
                 return self.too_slow.note(describe(&self.sources), limit);
             }

@@ -20,21 +20,20 @@ mod staging;
 pub(crate) use error::InstantError;
 pub(crate) use hooks::{Hook, is_of, shown};
 pub(crate) use source::Source;
+pub(super) use staging::StagingArea;
 
 use super::Volumes;
 use api::model::{ServiceId, Timestamp};
 use capture::Capture;
 use in_place::{InPlace, TooSlow};
 use runtime::{ExecSession, Runtime};
-use staging::{Staging, StagingArea};
+use staging::Staging;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Default of [`Options::pause_max`].
 const PAUSE_MAX: Duration = Duration::from_millis(api::model::PAUSE_MAX_MS);
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of [`Instants::take`].
 #[derive(Debug, Clone, Default)]
@@ -80,15 +79,12 @@ impl Snapshot {
         if let Some(in_place) = &self.in_place {
             return in_place.ended().await;
         }
-        loop {
-            tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
-            // All copies are on one file system.
-            let path = self.folders.first().map(|staged| staged.path.clone());
-            let spare = tokio::task::spawn_blocking(move || volume_data::spare_bytes(&path?).ok());
-            if matches!(spare.await, Ok(Some(0))) {
-                return InstantError::DiskFull(title.to_owned());
-            }
+        // All copies are on one file system.
+        match self.folders.first() {
+            Some(staged) => super::until_reserve(&staged.path).await,
+            None => std::future::pending().await,
         }
+        InstantError::DiskFull(title.to_owned())
     }
 }
 
@@ -111,14 +107,12 @@ enum Taken {
 pub(crate) struct Instants {
     runtime: Runtime,
     volumes: Volumes,
-    area: Arc<StagingArea>,
     too_slow: TooSlow,
 }
 
 impl Instants {
     pub fn new(runtime: Runtime, volumes: Volumes) -> Self {
         Self {
-            area: Arc::new(StagingArea::new(volumes.dir())),
             too_slow: TooSlow::default(),
             runtime,
             volumes,
@@ -133,7 +127,7 @@ impl Instants {
         sources: &[Source],
         options: Options,
     ) -> Result<Snapshot, InstantError> {
-        let stagings = self.area.lock_all(purpose, sources).await;
+        let stagings = self.volumes.staging_area().lock_all(purpose, sources).await;
         let (instants, sources) = (self.clone(), sources.to_vec());
         let cancel = CancellationToken::new();
         let _cancels_the_task = cancel.clone().drop_guard();
@@ -156,8 +150,9 @@ impl Instants {
             for staging in &mut stagings {
                 opened.push(staging.source.open(&volumes)?);
                 staging.create(&options)?;
+                staging.work = Some(volumes.begin_background_work());
             }
-            let lack = match staging::check_space(&stagings, &opened) {
+            let lack = match staging::check_space(&volumes, &stagings, &opened) {
                 Err(lack @ InstantError::NoSpace { .. }) if options.may_be_in_place => Some(lack),
                 checked => checked.map(|()| None)?,
             };
@@ -253,6 +248,7 @@ impl Instants {
         let id = hook.container(&self.runtime, Duration::ZERO).await?;
         let spec = runtime::ExecSpec {
             args: hook.command.clone(),
+            background: true,
             ..Default::default()
         };
         let started = self.runtime.exec(&id, spec).await;
@@ -262,13 +258,13 @@ impl Instants {
     /// Deletes a kept staging folder, once no snapshot uses it.
     pub async fn discard(&self, purpose: &'static str, source: &Source) {
         let sources = std::slice::from_ref(source);
-        let mut stagings = self.area.lock_all(purpose, sources).await;
+        let mut stagings = self.volumes.staging_area().lock_all(purpose, sources).await;
         stagings.iter_mut().for_each(Staging::discard);
     }
 
     /// Deletes all unused staging folders, because no collector runs outside a cluster.
     pub async fn discard_all(&self) {
-        let unused = self.area.unused();
+        let unused = self.volumes.staging_area().unused();
         let remove = move || unused.iter().for_each(|(dir, _lock)| staging::remove(dir));
         // Fails only after a panic.
         let _ = tokio::task::spawn_blocking(remove).await;
@@ -277,7 +273,7 @@ impl Instants {
     /// Runs the last commands of copies that a crash has interrupted, and deletes the staging folders that are no longer
     /// needed. The work continues in the background.
     pub fn collect(&self) {
-        for (dir, lock) in self.area.unused() {
+        for (dir, lock) in self.volumes.staging_area().unused() {
             let instants = self.clone();
             tokio::spawn(async move {
                 let pending = hooks::load_pending(&dir);

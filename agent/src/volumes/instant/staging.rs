@@ -3,8 +3,8 @@
 //! Each has `data` with the copy, and its `index`. One that is kept between snapshots also has `kept.json`.
 
 use super::source::{OpenSource, describe};
-use super::{InstantError, Options, Source, Staged};
-use crate::volumes::{Volumes, name_for};
+use super::{InstantError, Options, Source, Staged, hooks};
+use crate::volumes::{BackgroundWork, Volumes, name_for};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
@@ -33,7 +33,7 @@ struct Kept {
 
 /// The parent of the staging folders, and their locks.
 #[derive(Debug)]
-pub(super) struct StagingArea {
+pub(in crate::volumes) struct StagingArea {
     dir: PathBuf,
     locks: Mutex<BTreeMap<PathBuf, Lock>>,
 }
@@ -53,7 +53,7 @@ impl StagingArea {
     }
 
     /// Locks the folder of each distinct source. The order is fixed, so that two callers can't block each other.
-    pub async fn lock_all(&self, purpose: &str, sources: &[Source]) -> Vec<Staging> {
+    pub(super) async fn lock_all(&self, purpose: &str, sources: &[Source]) -> Vec<Staging> {
         let mut stagings = Vec::new();
         for source in BTreeSet::from_iter(sources) {
             // The debug form tells apart all paths that differ.
@@ -65,9 +65,19 @@ impl StagingArea {
                 dir,
                 is_discarded: false,
                 needs_room: false,
+                work: None,
             });
         }
         stagings
+    }
+
+    /// Deletes the unused folders that the collector would, except those whose commands must run first. Blocks.
+    pub fn remove_expendable(&self, volumes: &Volumes) {
+        for (dir, _lock) in self.unused() {
+            if hooks::load_pending(&dir).is_empty() {
+                remove_unless_kept(&dir, volumes);
+            }
+        }
     }
 
     /// Locks and returns the folders that no snapshot uses.
@@ -86,6 +96,8 @@ pub(super) struct Staging {
     is_discarded: bool,
     needs_room: bool,
     lock: Option<OwnedMutexGuard<()>>,
+    /// Present while the folder has a copy in use.
+    pub work: Option<BackgroundWork>,
 }
 
 impl Staging {
@@ -103,6 +115,7 @@ impl Staging {
     /// Leaves the folder to the collector, which first runs the commands that are pending in it.
     pub fn leave(&mut self) {
         (self.is_discarded, self.needs_room) = (false, false);
+        self.work = None;
     }
 
     /// Creates the folder unless it exists. Blocks.
@@ -158,16 +171,19 @@ impl Drop for Staging {
             return;
         }
         let (dir, lock) = (self.dir.clone(), self.lock.take());
+        let work = self.work.take();
         // Without a thread, the collector deletes the folder.
         let _ = std::thread::Builder::new().spawn(move || {
             remove(&dir);
-            drop(lock);
+            drop((lock, work));
         });
     }
 }
 
-/// Refuses new copies that don't fit on the disk. The rounds themselves check the growth of existing ones. Blocks.
+/// Refuses new copies that don't fit on the disk, even without its caches. The rounds themselves check the growth of existing
+/// ones. Blocks.
 pub(super) fn check_space(
+    volumes: &Volumes,
     stagings: &[Staging],
     sources: &[OpenSource],
 ) -> Result<(), InstantError> {
@@ -176,6 +192,7 @@ pub(super) fn check_space(
         if !staging.staged().path.exists() {
             let failed = |error| InstantError::Io(open.source.to_string(), error);
             needed_bytes += volume_data::needed_bytes(&open.path, &staging.dir).map_err(failed)?;
+            volumes.free_caches(needed_bytes);
             spare_bytes = volume_data::spare_bytes(&staging.dir).map_err(failed)?;
         }
     }

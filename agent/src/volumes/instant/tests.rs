@@ -51,7 +51,8 @@ impl Node {
     /// Waits for the work in the background on a staging folder.
     async fn settle(&self, source: &Source) {
         self.instants
-            .area
+            .volumes
+            .staging_area()
             .lock_all("test", std::slice::from_ref(source))
             .await;
     }
@@ -72,7 +73,7 @@ async fn copies_have_the_order_of_the_sources_and_go_with_the_snapshot() {
     assert_eq!(contents, ["b", "a", "b"]);
     assert_eq!(snapshot.pause, Duration::ZERO);
     node.instants.collect();
-    assert!(node.instants.area.unused().is_empty());
+    assert!(node.instants.volumes.staging_area().unused().is_empty());
     drop(snapshot);
     for (source, staged) in sources.iter().zip(folders) {
         node.settle(source).await;

@@ -1,6 +1,7 @@
 //! Starts the child process and follows its output.
 
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -87,6 +88,11 @@ pub async fn run<O: Operation>(
     let status = child.wait().await.map_err(crashed)?;
     if let Some(result) = outcome {
         return result;
+    }
+    if status.signal() == Some(libc::SIGKILL) {
+        return Err(ErrorKind::Crashed.error(
+            "the repository's process was killed, most likely because the node has run out of memory; add memory or swap",
+        ));
     }
     let mut printed = Vec::new();
     let _ = stderr

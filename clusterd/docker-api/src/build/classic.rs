@@ -110,6 +110,7 @@ async fn setup(
     Ok((
         options,
         NodeHost {
+            _work: api.engine.volumes().begin_background_work(),
             api,
             blocking,
             display,

@@ -9,6 +9,7 @@ use crate::protocol::ApiError;
 use api::message;
 use api::model::{ContainerSpec, Mount, MountSource, registry_of};
 use builder::{Built, Download, Error, Event, Host, Prepared, Process, ProcessMount, Step, Wanted};
+use engine::StepEnd;
 use images::{ImageId, ProgressFn, Reference};
 use runtime::logs::Stream;
 use serde::Serialize;
@@ -29,6 +30,7 @@ pub(super) struct NodeHost {
     pub display: Box<dyn Display>,
     pub session: Option<Session>,
     pub settings: Settings,
+    pub _work: agent::shared::BackgroundWork,
 }
 
 /// An entry of `X-Registry-Config`.
@@ -252,7 +254,16 @@ impl Host for NodeHost {
             output(Event::Output { is_stderr, data });
         }
         match runtime.block_on(running) {
-            Ok(Ok(code)) => Ok(code),
+            Ok(Ok(StepEnd::Exited(code))) => Ok(code),
+            Ok(Ok(StepEnd::OutOfMemory(code))) => Err(Error::OutOfMemory { code }),
+            Ok(Ok(StepEnd::DiskAlmostFull)) => {
+                let node = &self.api.hostname;
+                let problem = message!(
+                    "the command was stopped before it filled the disk of node {node}";
+                    "enlarge the disk, or see what takes its space with {command}" => df(node)
+                );
+                Err(Error::Host(problem.to_string()))
+            }
             _ if cancel.is_cancelled() => Err(Error::Cancelled),
             Ok(Err(error)) => Err(Error::Host(error.to_string())),
             Err(error) => Err(Error::Host(error.to_string())),

@@ -196,6 +196,7 @@ impl Build {
             build.report(&waiter, &progress)
         });
         let host = NodeHost {
+            _work: api.engine.volumes().begin_background_work(),
             api,
             blocking,
             display: Box::new(display),

@@ -3,9 +3,9 @@
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
-    CLONE_CPU_SHARES, CLONE_LABEL, CloneStep, Labels, Mount, MountOptions, MountSource,
-    NetworkMode, NetworkSpec, PayloadSpec, ProjectKind, Route, ServiceId, ServiceMode, ServiceSpec,
-    StackClone, StackService, StackSpec, Timestamp, VolumePolicy,
+    CLONE_LABEL, CloneStep, Labels, Mount, MountOptions, MountSource, NetworkMode, NetworkSpec,
+    PayloadSpec, ProjectKind, Route, ServiceId, ServiceMode, ServiceSpec, StackClone, StackService,
+    StackSpec, Timestamp, VolumePolicy,
 };
 use api::state::{Op, State, Transaction};
 use api::template::{depends_on_node, is_template};
@@ -173,14 +173,13 @@ impl Closer<'_> {
             .iter_mut()
             .for_each(|mount| self.mount(mount));
         // The source goes first, on processors, in memory and at the placement.
+        container.make_background();
         let resources = &mut container.resources;
-        (container.oom_score_adj, resources.cpu_shares) = (Some(1_000), Some(CLONE_CPU_SHARES));
         (
             resources.nano_cpus_reserved,
             resources.memory_bytes_reserved,
             resources.generic,
             resources.cpuset,
-            resources.oom_kill_disable,
         ) = Default::default();
         depends_on
             .iter_mut()

@@ -239,6 +239,7 @@ fn remove_mount_points() {
         let _ = fs::remove_dir(folders::STATE);
     }
     for root in find::cgroup_roots() {
+        let _ = fs::remove_dir(root.join("clusterd/background"));
         let _ = fs::remove_dir(root.join("clusterd"));
     }
 }

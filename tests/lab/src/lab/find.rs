@@ -193,9 +193,11 @@ pub fn cgroup_roots() -> BTreeSet<PathBuf> {
 
 fn is_container_cgroup(path: &str) -> bool {
     let mut parts = path.split('/').filter(|p| !p.is_empty());
-    // clusterd.service is the cgroup of the systemd unit, which contains no containers; clusterd/shims has the shims.
+    // clusterd.service is the cgroup of the systemd unit, which contains no containers. All labs share the other two.
     parts.any(|p| p.starts_with("clusterd") && !p.ends_with(".service"))
-        && parts.next().is_some_and(|name| name != "shims")
+        && parts
+            .next()
+            .is_some_and(|name| !matches!(name, "shims" | "background"))
 }
 
 fn folder_names(dir: &Path, depth: usize, names: &mut BTreeSet<String>) {

@@ -4,6 +4,8 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use nix::unistd::Pid;
 
+use crate::request::AnyOperation;
+
 /// rustic_core starts threads and fills buffers for each processor that it may use.
 const PROCESSORS_MAX: usize = 8;
 
@@ -18,8 +20,20 @@ pub fn apply() {
     }
     let _ = nix::sys::prctl::set_name(c"clusterd-backup");
     // Only the index grows with the repository, by about 100 bytes for each MiB or small file.
-    support::child::limit_self();
+    support::child::limit_memory();
     let _ = limit_processors();
+}
+
+/// Makes this process background work, unless the upload of a database's WAL waits for it. The process must have one thread.
+pub fn set_priority(operation: &AnyOperation) {
+    use AnyOperation::*;
+    match operation {
+        Open(_) | LastPiece(_) | Ship(_) => {}
+        Backup(_) | List(_) | Restore(_) | Forget(_) | Check(_) | ReadFile(_) | Prune(_)
+        | Fold(_) | FetchLog(_) => {
+            support::background::enter();
+        }
+    }
 }
 
 fn limit_processors() -> nix::Result<()> {

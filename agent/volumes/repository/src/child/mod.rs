@@ -45,6 +45,7 @@ fn supervise() -> Result<Value> {
     // The parser's message could quote a secret.
     let request: Request<AnyOperation> = serde_json::from_str(&line)
         .map_err(|_| ErrorKind::Invalid.error("the standard input has no valid request"))?;
+    limits::set_priority(&request.operation);
     let store = store::open(&request.access)?;
     let locks = Arc::new(Locks::new(store.clone()));
 

@@ -19,6 +19,8 @@ const DRAFTS: &str = "tmp";
 /// A draft that is both younger and smaller may be the lock of a running process.
 const DRAFT_AGE_MIN: Duration = Duration::from_hours(1);
 const DRAFT_BYTES_MIN: u64 = 1024;
+/// Packs up to this size may use the disk's reserve, so that a full repository can be pruned.
+const SMALL_PACK_BYTES: u64 = 4 << 20;
 
 pub struct Folder {
     pub root: PathBuf,
@@ -118,7 +120,15 @@ impl Store for Folder {
     }
 
     fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<()> {
+        let bytes = parts.iter().map(Bytes::len).sum::<usize>() as u64;
+        // The folder may be on the disk of a database.
+        let is_too_large =
+            path.starts_with("data/") && self.room().is_some_and(|room| bytes > room);
         let path = self.root.join(path);
+        if is_too_large {
+            let full = io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full");
+            return Err(self.error("write", &path, &full));
+        }
         let draft = (self.root).join(format!("{DRAFTS}/{:032x}", rand::random::<u128>()));
         self.write_through(&draft, &path, &parts).map_err(|error| {
             let _ = fs::remove_file(&draft);
@@ -150,7 +160,12 @@ impl Store for Folder {
     fn room(&self) -> Option<u64> {
         let stat = nix::sys::statvfs::statvfs(&self.root).ok()?;
         // Some network file systems report no size.
-        (stat.blocks() > 0).then(|| stat.blocks_available() * stat.fragment_size())
+        if stat.blocks() == 0 {
+            return None;
+        }
+        let free = stat.blocks_available() * stat.fragment_size();
+        let spare = volume_data::spare_bytes(&self.root).ok()?;
+        Some(spare.max(free.min(SMALL_PACK_BYTES)))
     }
 }
 

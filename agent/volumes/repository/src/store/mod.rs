@@ -41,7 +41,7 @@ pub trait Store: Send + Sync {
     fn remove(&self, path: &str) -> Result<()>;
     /// Removes the remains of interrupted writes. Needs the exclusive lock.
     fn remove_drafts(&self) -> Result<()>;
-    /// Returns the free bytes, if they are known.
+    /// Returns the bytes that new packs may take, if they are known.
     fn room(&self) -> Option<u64> {
         None
     }

@@ -154,3 +154,19 @@ fn a_restore_stops_at_the_reserve() -> Result<()> {
     assert_fails(result, ErrorKind::NoSpace, "--node");
     Ok(fs::write(disk.0.join("more"), vec![1; 512 << 10])?)
 }
+
+#[test]
+fn a_backup_leaves_the_reserve_of_the_repositorys_disk() -> Result<()> {
+    let mut fixture = Fixture::empty(None)?;
+    // The reserve is 10 MiB, and 12 MiB stay free.
+    let disk = Disk::mount(&fixture.stored, "200m")?;
+    fixture.create()?;
+    nix::fcntl::posix_fallocate(File::create(disk.0.join("filler"))?, 0, 188 << 20)?;
+    fs::write(fixture.source.join("file"), random(6 << 20))?;
+    assert_fails(
+        fixture.run(fixture.backup()),
+        ErrorKind::Storage,
+        "almost full",
+    );
+    Ok(())
+}

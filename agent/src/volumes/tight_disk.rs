@@ -1,0 +1,125 @@
+//! The order in which a node frees its disk. Anything that can be made again goes first.
+//!
+//! | Step | Deletes | When |
+//! | --- | --- | --- |
+//! | 1 | the local copies that speed up backups | the disk is getting tight: one more reserve, and it is almost full |
+//! | 2 | the [`Caches`] of builds and images | the same |
+//! | 3 | the volumes in the bin | the disk is almost full, and no background work is the likely cause |
+//!
+//! Background work stops at the reserve, so steps 1 and 2 begin well before that.
+
+use super::background::{Activity, BackgroundWork};
+use super::local::Volumes;
+use crate::disk_usage::space;
+use crate::low_disk_bytes;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+const INODES_PERCENT_TIGHT: u32 = 90;
+const INODES_PERCENT_ALMOST_FULL: u32 = 95;
+/// Time that covers the pauses between the steps of a restore test, and the removal of its volumes.
+const WORK_AFTERMATH: Duration = Duration::from_secs(30);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+const WORKING_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval during background work if nothing is left to delete.
+const EXHAUSTED_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The node's build cache and unused images.
+pub trait Caches: Send + std::fmt::Debug {
+    /// Deletes entries, the least useful first, while `is_tight` returns true. Blocks.
+    fn shrink(&self, is_tight: &dyn Fn() -> bool);
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TightDisk {
+    /// Locked during a deletion, so that no later step overtakes it.
+    caches: Mutex<Option<Box<dyn Caches>>>,
+    activity: Arc<Activity>,
+}
+
+/// These methods block, except [`Self::tend_caches`].
+impl Volumes {
+    /// Sets the caches that the node shrinks when its disk gets tight.
+    pub fn set_caches(&self, caches: Box<dyn Caches>) {
+        *self
+            .tight_disk()
+            .caches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(caches);
+    }
+
+    /// Announces background work.
+    pub fn begin_background_work(&self) -> BackgroundWork {
+        self.tight_disk().activity.begin()
+    }
+
+    /// Shrinks the caches whenever the disk is getting tight.
+    pub async fn tend_caches(self) {
+        let activity = &self.tight_disk().activity;
+        loop {
+            if is_tight(self.state_dir(), 0) {
+                let volumes = self.clone();
+                // Fails only after a panic.
+                let _ = tokio::task::spawn_blocking(move || volumes.free_caches(0)).await;
+            }
+            let interval = if !activity.is_running() {
+                IDLE_INTERVAL
+            } else if is_tight(self.state_dir(), 0) {
+                EXHAUSTED_INTERVAL
+            } else {
+                WORKING_INTERVAL
+            };
+            let _ = tokio::time::timeout(interval, activity.begun.notified()).await;
+        }
+    }
+
+    /// Takes steps 1 and 2 until the disk would not be tight with `needed_bytes` more on it.
+    pub(crate) fn free_caches(&self, needed_bytes: u64) {
+        let caches = self
+            .tight_disk()
+            .caches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        self.staging_area().remove_expendable(self);
+        if let Some(caches) = &*caches {
+            caches.shrink(&|| is_tight(self.state_dir(), needed_bytes));
+        }
+    }
+
+    /// Takes all steps while the disk is almost full. Returns true if the bin can keep a further volume.
+    pub(super) fn make_room(&self) -> bool {
+        self.empty_bin_while(|| {
+            if !self.needs_space_of_bin() {
+                return false;
+            }
+            self.free_caches(0);
+            self.needs_space_of_bin()
+        })
+    }
+
+    fn needs_space_of_bin(&self) -> bool {
+        let activity = &self.tight_disk().activity;
+        let has_spare = volume_data::spare_bytes(self.dir()).is_ok_and(|bytes| bytes > 0);
+        if activity.is_running() || (has_spare && activity.has_ended_within(WORK_AFTERMATH)) {
+            return false;
+        }
+        space(self.dir()).is_ok_and(|disk| {
+            low_disk_bytes(disk.free_bytes, disk.size_bytes).is_some()
+                || disk.inodes_percent > INODES_PERCENT_ALMOST_FULL
+        })
+    }
+
+    fn state_dir(&self) -> &Path {
+        self.dir().parent().unwrap_or(self.dir())
+    }
+}
+
+/// Returns true if the disk would be almost full without its reserve, and with `needed_bytes` more on it.
+fn is_tight(dir: &Path, needed_bytes: u64) -> bool {
+    let (Ok(disk), Ok(spare)) = (space(dir), volume_data::spare_bytes(dir)) else {
+        return false;
+    };
+    low_disk_bytes(spare.saturating_sub(needed_bytes), disk.size_bytes).is_some()
+        || disk.inodes_percent > INODES_PERCENT_TIGHT
+}

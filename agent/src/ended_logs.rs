@@ -7,13 +7,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use support::disk_space::Share;
 
 /// Milliseconds for which a log is kept after its last line.
 const AGE_MAX_MS: u64 = 7 * 24 * 3_600 * 1_000;
 /// Maximum number of logs on a node.
 const COUNT_MAX: usize = 1_000;
 /// Maximum size of all logs on a node, in bytes.
-const BYTES_MAX: u64 = 1 << 30;
+pub(crate) const SPACE: Share = Share {
+    percent: 5,
+    bytes_max: 1 << 30,
+};
 /// Number of a service's logs that are kept of the repetitions of crash loops, and of a scheduled job's beyond their age.
 const FEW: usize = 20;
 /// Milliseconds by which the time of a file may be behind the clock.
@@ -72,6 +76,7 @@ pub(crate) fn task_dirs(containers: &Path) -> Vec<(TaskId, TaskDir)> {
 pub(crate) fn expired(
     mut logs: Vec<Log>,
     scheduled_jobs: &BTreeSet<ServiceId>,
+    bytes_max: u64,
     now: Timestamp,
 ) -> Vec<TaskId> {
     logs.sort_by_key(|log| Reverse(log.to));
@@ -91,7 +96,7 @@ pub(crate) fn expired(
             true => is_young || is_scheduled,
             false => is_young && !log.is_repetition,
         };
-        if is_wanted && count < COUNT_MAX && log.bytes <= BYTES_MAX - bytes {
+        if is_wanted && count < COUNT_MAX && log.bytes <= bytes_max - bytes {
             count += 1;
             bytes += log.bytes;
         } else {
@@ -124,7 +129,12 @@ mod tests {
     /// Returns the ids of the expired tasks. The service 9 is a scheduled job.
     fn gone(logs: &[Vec<Log>]) -> Vec<u128> {
         let scheduled = BTreeSet::from([ServiceId(9)]);
-        let tasks = expired(logs.concat(), &scheduled, Timestamp(1_000 * HOUR_MS));
+        let tasks = expired(
+            logs.concat(),
+            &scheduled,
+            SPACE.bytes_max,
+            Timestamp(1_000 * HOUR_MS),
+        );
         tasks.into_iter().map(|task| task.0).collect()
     }
 
@@ -145,7 +155,9 @@ mod tests {
     fn beyond_the_limits_the_service_with_the_most_logs_loses_its_oldest() {
         assert_eq!(gone(&[logs(1, 999, 1), logs(2, 3, 99)]), [10_997, 10_998]);
         let mut large = logs(1, 3, 1);
-        large.iter_mut().for_each(|it| it.bytes = BYTES_MAX / 2 - 9);
+        large
+            .iter_mut()
+            .for_each(|it| it.bytes = SPACE.bytes_max / 2 - 9);
         assert_eq!(gone(&[large, logs(2, 3, 99)]), [10_002]);
     }
 }

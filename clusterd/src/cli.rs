@@ -48,14 +48,9 @@ pub struct Cli {
     pub advertise_addr: Option<Ipv4Addr>,
     #[command(flatten)]
     pub registries: RegistryArgs,
-    /// Disk space for unused images that have no name or can be pulled again, in GB
-    #[arg(
-        long,
-        value_name = "GB",
-        default_value_t = 10,
-        env = "CLUSTERD_IMAGE_CACHE_GB"
-    )]
-    pub image_cache_gb: u32,
+    /// Disk space for unused images that have no name or can be pulled again, in GB [default: a tenth of the disk, at most 10]
+    #[arg(long, value_name = "GB", env = "CLUSTERD_IMAGE_CACHE_GB")]
+    pub image_cache_gb: Option<u32>,
     /// Resource that services can reserve on this node: a number of units, or one unit with a name
     #[arg(
         long,

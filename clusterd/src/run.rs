@@ -112,9 +112,17 @@ pub async fn run(cli: Cli) -> Result<()> {
     tokio::spawn(image_collector::run(
         docker.images.clone(),
         docker.engine.clone(),
-        image_cache_gb,
+        image_collector::cache_bytes(image_cache_gb, &docker.state_dir),
         stop.clone(),
     ));
+    let volumes = docker.engine.volumes().clone();
+    volumes.set_caches(Box::new(image_collector::NodeCaches(Arc::downgrade(
+        &docker,
+    ))));
+    tokio::spawn(
+        stop.clone()
+            .run_until_cancelled_owned(volumes.tend_caches()),
+    );
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
     let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));

@@ -178,13 +178,13 @@ impl CacheFolders {
         beyond
     }
 
-    /// Moves a folder to `trash`. Returns false if it is in use or gone.
+    /// Renames a folder to `trash`. Returns false if it is in use or gone.
     pub fn remove(&self, name: Digest, trash: &Path) -> Result<bool> {
         let (uses, dir) = (self.uses(), self.dir.join(name.hex()));
         if uses.iter().any(|used| used.name == name) || !dir.exists() {
             return Ok(false);
         }
-        fs::rename(&dir, trash.join(name.hex())).map_err(Error::io("remove", &dir))?;
+        fs::rename(&dir, trash).map_err(Error::io("remove", &dir))?;
         Ok(true)
     }
 

@@ -122,12 +122,12 @@ pub(crate) fn prune(
         false => deleted.clone(),
     };
     workspace.steps.retain(|id| !forgotten.contains(&id));
-    let (trash, mut removed) = (workspace.scratch()?, Vec::new());
+    let mut removed = Vec::new();
     for mut record in chosen {
         let is_removed = match record.kind {
             CacheKind::Step => forgotten.contains(&record.id),
-            CacheKind::Mount => workspace.cache_mounts.remove(record.id, trash.path())?,
-            CacheKind::Context => workspace.contexts.remove(record.id, trash.path())?,
+            CacheKind::Mount => workspace.remove_folder(&workspace.cache_mounts, record.id)?,
+            CacheKind::Context => workspace.remove_folder(&workspace.contexts, record.id)?,
         };
         if record.kind == CacheKind::Step && !deleted.contains(&record.id) {
             record.bytes = 0;

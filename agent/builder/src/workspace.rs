@@ -11,13 +11,20 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
+use support::disk_space::Share;
 
 /// Maximum number of remembered digests.
 const DIGESTS_MAX: usize = 4096;
 /// Maximum size of all cache mounts after a build.
-const CACHE_MOUNT_BYTES_MAX: u64 = 10 << 30;
+const CACHE_MOUNTS: Share = Share {
+    percent: 10,
+    bytes_max: 10 << 30,
+};
 /// Maximum size of all copies of clients' folders after a build.
-const CONTEXT_BYTES_MAX: u64 = 5 << 30;
+const CONTEXTS: Share = Share {
+    percent: 5,
+    bytes_max: 5 << 30,
+};
 
 pub(crate) struct Workspace {
     pub images: Store,
@@ -59,17 +66,33 @@ impl Workspace {
 
     /// Creates a temporary folder. Only root may enter it, because it may contain setuid programs.
     pub fn scratch(&self) -> Result<Scratch> {
-        let path = self.tmp.join(
-            self.next_scratch
-                .fetch_add(1, Ordering::Relaxed)
-                .to_string(),
-        );
+        let path = self.temporary_path();
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&path)
             .map_err(Error::io("create", &path))?;
         Ok(Scratch(path))
+    }
+
+    fn temporary_path(&self) -> PathBuf {
+        let number = self.next_scratch.fetch_add(1, Ordering::Relaxed);
+        self.tmp.join(number.to_string())
+    }
+
+    /// Deletes a folder of the cache, also on a full disk. Returns false if it is in use or gone.
+    pub fn remove_folder(&self, folders: &CacheFolders, name: Digest) -> Result<bool> {
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.tmp);
+        created.map_err(Error::io("create", &self.tmp))?;
+        let trash = self.temporary_path();
+        let is_moved = folders.remove(name, &trash)?;
+        if is_moved {
+            drop(Scratch(trash));
+        }
+        Ok(is_moved)
     }
 
     /// Returns the remembered digest for a key, or computes it.
@@ -91,12 +114,12 @@ impl Workspace {
     pub fn collect(&self) -> Result<()> {
         self.steps
             .retain(|image| self.images.describe(&image.to_string()).is_ok());
-        for (folders, bytes_max) in [
-            (&self.cache_mounts, CACHE_MOUNT_BYTES_MAX),
-            (&self.contexts, CONTEXT_BYTES_MAX),
+        for (folders, share) in [
+            (&self.cache_mounts, CACHE_MOUNTS),
+            (&self.contexts, CONTEXTS),
         ] {
-            for name in folders.beyond(bytes_max) {
-                folders.remove(name, self.scratch()?.path())?;
+            for name in folders.beyond(share.of(&self.tmp)) {
+                self.remove_folder(folders, name)?;
             }
         }
         Ok(())

@@ -139,7 +139,8 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
         }
     }
     let retained = node.volumes.retention().list();
-    for task in ended_logs::expired(logs, &retained.scheduled_jobs, rpc::now()) {
+    let bytes_max = ended_logs::SPACE.of(&node.containers_dir);
+    for task in ended_logs::expired(logs, &retained.scheduled_jobs, bytes_max, rpc::now()) {
         remove_task_dir(node, task);
     }
 }

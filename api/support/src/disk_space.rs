@@ -1,8 +1,35 @@
-//! Counts the disk space of a folder that may be changing.
+//! Counts the disk space of a folder that may be changing, and limits it.
 
 use std::fs;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+/// Limit of a cache, which follows the size of its disk.
+#[derive(Debug, Clone, Copy)]
+pub struct Share {
+    pub percent: u64,
+    /// Limit on a disk of any size.
+    pub bytes_max: u64,
+}
+
+impl Share {
+    /// Returns the limit in bytes on the file system of `dir`.
+    #[must_use]
+    pub fn of(self, dir: &Path) -> u64 {
+        let share = disk_bytes(dir).map_or(u64::MAX, |bytes| bytes / 100 * self.percent);
+        share.min(self.bytes_max)
+    }
+}
+
+fn disk_bytes(dir: &Path) -> Option<u64> {
+    let dir = fs::File::open(dir).ok()?;
+    // SAFETY: the struct has only numbers.
+    let mut disk: libc::statvfs = unsafe { std::mem::zeroed() };
+    // SAFETY: the descriptor is open, and the pointer is valid for the call.
+    let is_known = unsafe { libc::fstatvfs(dir.as_raw_fd(), &raw mut disk) } == 0;
+    is_known.then(|| disk.f_blocks.saturating_mul(disk.f_frsize))
+}
 
 /// Returns the bytes of a folder's content. Hard links share the size of their file, and other file systems and files that
 /// vanish count nothing. Blocks.

@@ -5,7 +5,7 @@ use images::{ImageId, ImageInfo, Pruned, Reference, Store};
 use jiff::{SignedDuration, Timestamp};
 
 /// Time for which a named build waits for its deploy, which may build further images first.
-const GRACE: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const GRACE: SignedDuration = SignedDuration::from_hours(1);
 
 /// An image that a deploy has built.
 struct Build {
@@ -30,12 +30,12 @@ fn build(store: &Store, image: ImageInfo) -> Option<Build> {
 
 /// Returns the unused builds that have lost their names, or that a later build with another tag has replaced. One that a user
 /// has given a name stays.
-fn unneeded(builds: &[Build], in_use: &[ImageId], now: Timestamp) -> Vec<ImageId> {
+fn unneeded(builds: &[Build], in_use: &[ImageId], built_before: Timestamp) -> Vec<ImageId> {
     let (used, unused): (Vec<_>, Vec<_>) = builds.iter().partition(|it| in_use.contains(&it.id));
     let is_replaced = |build: &Build, name: &Reference| {
         let later = used.iter().filter(|later| later.created > build.created);
         let mut others = later.flat_map(|later| &later.built_as);
-        now.duration_since(build.created) >= GRACE
+        build.created <= built_before
             && build.built_as.iter().any(|own| {
                 own == name
                     || name.familiar().starts_with(&format!("{}-", own.familiar()))
@@ -50,11 +50,15 @@ fn unneeded(builds: &[Build], in_use: &[ImageId], now: Timestamp) -> Vec<ImageId
 }
 
 /// Removes the unneeded builds, with the steps that no other image has.
-pub(super) fn collect(store: &Store, in_use: &[ImageId]) -> images::Result<Pruned> {
+pub(super) fn collect(
+    store: &Store,
+    in_use: &[ImageId],
+    grace: SignedDuration,
+) -> images::Result<Pruned> {
     let own = store.list().into_iter();
     let own = own.filter(|image| !image.is_build_step && !image.pulled);
     let builds: Vec<Build> = own.filter_map(|image| build(store, image)).collect();
-    let mut candidates = unneeded(&builds, in_use, Timestamp::now());
+    let mut candidates = unneeded(&builds, in_use, Timestamp::now() - grace);
     let steps: Vec<_> = candidates
         .iter()
         .flat_map(|id| store.build_steps(*id))
@@ -93,7 +97,10 @@ mod tests {
             created: hour(hours),
         });
         let in_use = [id(2), id(7)];
-        assert_eq!(unneeded(&builds, &in_use, hour(6)), [id(1), id(3)]);
-        assert_eq!(unneeded(&builds, &in_use, hour(20)), [id(1), id(3), id(6)]);
+        assert_eq!(unneeded(&builds, &in_use, hour(6) - GRACE), [id(1), id(3)]);
+        assert_eq!(
+            unneeded(&builds, &in_use, hour(20) - GRACE),
+            [id(1), id(3), id(6)]
+        );
     }
 }

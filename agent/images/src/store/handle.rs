@@ -217,6 +217,15 @@ impl Store {
         self.delete_chosen(in_use, |index| index.over_limit(in_use, limit))
     }
 
+    /// Removes the least recently used image beyond the limit that can be pulled again, and whose removal frees space.
+    pub fn remove_oldest_pulled(&self, in_use: &[ImageId], limit: &CacheLimit) -> Result<Pruned> {
+        self.delete_chosen(in_use, |index| {
+            let mut pulled = index.pulled_over_limit(in_use, limit);
+            pulled.truncate(1);
+            pulled
+        })
+    }
+
     fn delete_chosen(
         &self,
         in_use: &[ImageId],

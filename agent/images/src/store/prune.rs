@@ -94,6 +94,24 @@ impl Index {
         over
     }
 
+    /// Does the same as [`Self::over_limit`], but only for the pulled images whose removal frees a layer.
+    pub(super) fn pulled_over_limit(&self, in_use: &[ImageId], limit: &CacheLimit) -> Vec<ImageId> {
+        let mut pulled = self.over_limit(in_use, limit);
+        pulled.retain(|id| self.images[id].pulled);
+        let staying = self.images.iter().filter(|(id, _)| !pulled.contains(id));
+        let needed: BTreeSet<Digest> = staying
+            .flat_map(|(_, record)| &record.layers)
+            .map(|layer| layer.chain_id)
+            .collect();
+        pulled.retain(|id| {
+            self.images[id]
+                .layers
+                .iter()
+                .any(|layer| !needed.contains(&layer.chain_id))
+        });
+        pulled
+    }
+
     /// Returns true if each name of the image can be pulled again.
     fn is_replaceable(&self, record: &ImageRecord) -> bool {
         record
@@ -185,6 +203,24 @@ mod tests {
                 "{megabytes} MB"
             );
         }
+    }
+
+    #[test]
+    fn a_tight_disk_costs_only_pulled_images_with_layers_of_their_own() {
+        let mut index = index(&[
+            ("loaded", &["l"], false),
+            ("committed", &[], false),
+            ("base", &["b"], true),
+            ("used", &["u"], true),
+            ("old", &["o"], true),
+        ]);
+        index.images.get_mut(&id("base")).unwrap().layers.pop();
+        let limit = CacheLimit {
+            bytes_max: 0,
+            grace: Duration::ZERO,
+            now: SystemTime::UNIX_EPOCH,
+        };
+        assert_eq!(index.pulled_over_limit(&[id("used")], &limit), [id("old")]);
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! The command line's definition. Help, man pages and shell completions are generated from it.
 
 use crate::commands::{
-    alert, backup, build, ca, cluster, completions, config, container, context, dashboard, deploy,
-    df, dial_stdio, dns, doctor, events, exec, image, init, join, join_token, leave, login, logout,
-    machine, man, network, node, rebalance, repository, restore, route, secret, service, stack,
-    status, unlock, unlock_key, user, volume,
+    alert, backup, build, builder, ca, cluster, completions, config, container, context, dashboard,
+    deploy, df, dial_stdio, dns, doctor, events, exec, image, init, join, join_token, leave, login,
+    logout, machine, man, network, node, rebalance, repository, restore, route, secret, service,
+    stack, status, unlock, unlock_key, user, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -85,6 +85,7 @@ pub enum Command {
     Volume(volume::Args),
     Repository(repository::Args),
     Build(build::Args),
+    Builder(builder::Args),
     Deploy(deploy::Args),
     Stack(stack::Args),
     Service(service::Args),

@@ -23,7 +23,7 @@ const GROUPS: [(&str, &str); 9] = [
         "Container",
         "run ps logs exec attach cp port-forward inspect stats top start stop restart kill rm",
     ),
-    ("Image", "build image images tag rmi save load"),
+    ("Image", "build builder image images tag rmi save load"),
     ("Registry", "login logout pull push"),
     ("Manual setup", "init join join-token leave"),
     ("Other", "completions man help"),

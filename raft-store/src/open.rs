@@ -78,7 +78,7 @@ impl Handle {
                         tracing::error!(
                             %error,
                             "the disk is full: this manager starts once there is space; free some, for example with \
-                             `docker image prune` or `docker volume rm` on this node"
+                             `clusterctl image prune --all` on this node"
                         );
                     }
                     sleep(REOPEN_INTERVAL).await;

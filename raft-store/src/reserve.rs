@@ -236,7 +236,7 @@ impl Reserve {
                 tracing::error!(
                     dir = %self.0.store.display(),
                     "the disk is full and the reserve is used up: this manager stores no change until there is space; \
-                     free some, for example with `docker image prune` or `docker volume rm` on this node"
+                     free some, for example with `clusterctl image prune --all` on this node"
                 );
             }
             std::thread::sleep(RETRY_INTERVAL);

@@ -48,6 +48,7 @@ commands! {
         backup_schedule_every(): None = "clusterctl backup schedule --every 6h";
         backup_schedule_to(repository): None = "clusterctl backup schedule --every 6h --keep 14 --to {}";
         backup_schedule_help(): None = "clusterctl backup schedule --help";
+        builder_prune(node): None = "clusterctl builder prune --node {}";
         ca_show(): None = "clusterctl ca show";
         cluster_inspect(): None = "clusterctl cluster inspect";
         cluster_help(): None = "clusterctl help cluster update";
@@ -219,7 +220,6 @@ commands! {
         largest_folders(): None = "du -xh -d3 / | sort -h | tail -20";
         load_module(module): None = "modprobe {}";
         mount_cgroups(): None = "mount -t cgroup2 none /sys/fs/cgroup";
-        prune_build_cache(): None = "docker builder prune --all";
         set_clock(): None = "timedatectl set-ntp true";
         set_mtu(bytes: u64): None = "ip link set INTERFACE mtu {}";
         top(): None = "top";

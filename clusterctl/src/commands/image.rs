@@ -6,7 +6,7 @@ mod import;
 mod inspect;
 pub mod load;
 pub mod ls;
-mod node;
+pub mod node;
 mod prune;
 pub mod pull;
 pub mod push;

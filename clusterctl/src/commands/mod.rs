@@ -3,6 +3,7 @@
 pub mod alert;
 pub mod backup;
 pub mod build;
+pub mod builder;
 pub mod ca;
 pub mod cluster;
 pub mod completions;
@@ -84,8 +85,8 @@ fn reach(command: &Command) -> Reach {
     use Command::*;
     match command {
         Init(_) | Join(_) | Leave(_) | Restore(_) | Unlock(_) => Reach::Named,
-        Build(_) | Container(_) | Exec(_) | Image(_) | Images(_) | Load(_) | Pull(_) | Push(_)
-        | Rmi(_) | Save(_) | Tag(_) => Reach::NamedFirst,
+        Build(_) | Builder(_) | Container(_) | Exec(_) | Image(_) | Images(_) | Load(_)
+        | Pull(_) | Push(_) | Rmi(_) | Save(_) | Tag(_) => Reach::NamedFirst,
         _ => Reach::Any,
     }
 }
@@ -141,6 +142,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Alert(args) => alert::run(&client, args).await?,
         Command::User(args) => user::run(&client, args).await?,
         Command::Build(args) => build::run(&client, args).await?,
+        Command::Builder(args) => builder::run(&client, args).await?,
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,
         Command::Service(args) => return service::run(&client, args).await,

@@ -313,10 +313,7 @@ DiskUse::Log => vec![list(
             "give its container a lower max-size in the logging options",
         )],
         DiskUse::Images => api::findings::cures::free_disk(&object),
-        DiskUse::BuildCache => vec![Cure::new(
-            format!("log in to {}, and empty the cache", object.name),
-            api::model::Command::prune_build_cache().sudo(),
-        )],
+        DiskUse::BuildCache => vec![Cure::new("empty the build cache", Command::builder_prune(on))],
         DiskUse::Other => [Cure::new(
             format!(
                 "log in to {}, find the large folders, and delete what isn't needed",

@@ -63,6 +63,8 @@ pub enum DataChangeKind {
     Bypassed,
     /// A database keeps its backups, but loses `point_in_time`.
     NoArchive,
+    /// Backups are deleted sooner. The effect is never stored as a record.
+    LessRetention,
 }
 
 impl DataChangeKind {

@@ -50,6 +50,7 @@ impl Verdict {
             Kind::NoBackup => !self.waived.contains(&change.data),
             Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
             Kind::Opened | Kind::Split | Kind::Bypassed | Kind::NoArchive => true,
+            Kind::LessRetention => true,
         }
     }
 
@@ -140,7 +141,8 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
                 "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
             )));
         }
-        let is_finding = verdict.is_surprising(change) && change.kind != Kind::Deleted;
+        let is_finding = verdict.is_surprising(change)
+            && !matches!(change.kind, Kind::Deleted | Kind::LessRetention);
         if before.level() >= change.kind.level()
             && (is_needed || is_finding)
             && names.insert(change.record_name())

@@ -45,7 +45,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let findings = lasting.filter_map(|(stored, _)| {
         let DataChange { kind, data, stack, text, .. } = stored.content;
         let cure: Message = match kind {
-            Kind::SetAside | Kind::Deleted => return None,
+            Kind::SetAside | Kind::Deleted | Kind::LessRetention => return None,
             Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change. A service that has left their node returns only with a constraint".into(),
             Kind::Replaced | Kind::Unmounted if is_folder(data) => advice!("if you need that data, mount {data} as before"),
             Kind::Replaced | Kind::Unmounted => {

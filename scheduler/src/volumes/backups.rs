@@ -45,6 +45,20 @@ pub fn current_copies<'v>(
     copies.iter().map(|copy| (name(copy), *copy)).collect()
 }
 
+/// Returns true if a policy gets a backup at once, to prove that it works. One with only another retention waits for its
+/// schedule, which leaves the user time to undo a mistake.
+fn needs_trial(policy: &BackupPolicy, tried: Option<&BackupPolicy>) -> bool {
+    let Some(tried) = tried else { return true };
+    let mut compared = BackupPolicy {
+        keep: tried.keep,
+        ..policy.clone()
+    };
+    if policy.point_in_time_ms.is_some() && policy.point_in_time_ms < tried.point_in_time_ms {
+        compared.point_in_time_ms = tried.point_in_time_ms;
+    }
+    compared != *tried
+}
+
 /// Returns the services that write to a volume or folder.
 #[must_use]
 pub fn writers<'a>(observed: &Observed<'a>, name: &str) -> Vec<&'a Service> {
@@ -472,7 +486,7 @@ pub fn scheduled<'o>(
             let record = volume.backups_of(&copy);
             let handled = record.and_then(|record| record.due).unwrap_or(deployed_at);
             let is_new = observed.place.is_some()
-                && record.is_none_or(|it| it.tried.as_ref() != Some(policy));
+                && record.is_none_or(|record| needs_trial(policy, record.tried.as_ref()));
             // A backup before the database has its slot would be no base.
             let awaits_slot = policy.point_in_time_ms.is_some()
                 && super::archives::is_starting(state, observed, volume, *node);

@@ -1,5 +1,7 @@
 //! The guard with the real planner and scheduler, on three nodes whose tasks start at once.
 
+mod retention;
+
 use super::judge;
 use crate::control::{Author, Rollback, needed, plan, removal, rollback, scaling};
 use crate::findings::data_changes;

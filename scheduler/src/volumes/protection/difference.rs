@@ -2,6 +2,7 @@
 
 mod mounts;
 mod placement;
+mod retention;
 
 pub use placement::departure;
 
@@ -188,6 +189,10 @@ pub fn difference<'a>(
             let effects = of_protection(name, &old, new).into_iter();
             found.extend(effects.map(|(kind, text)| change(kind, name, used, text)));
         }
+    }
+    for (name, next) in &next_policies {
+        let present = policy_of(before.state, &policies, name);
+        found.extend(retention::of_volume(before, after, name, present, next));
     }
     found.extend(deleted_elsewhere(before.state, &found));
     if api::is_sabotaged!(OnlyNewMountsAreJudged) {

@@ -65,7 +65,7 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
                     || state.tasks_of_service(change.service).next().is_some()
             }
         },
-        Kind::Deleted => false,
+        Kind::Deleted | Kind::LessRetention => false,
         Kind::Split => data.into_iter().flat_map(|data| &data.uses).any(|used| {
             let nodes = BTreeSet::from_iter(tasks().filter_map(|task| task.node));
             used.service.id == change.service && (used.without_copy > 0 || nodes.len() > 1)

@@ -5,6 +5,7 @@ use crate::data_collector;
 use crate::data_path::{self, DataPathEnd, PathTester};
 use crate::data_service::DataService;
 use crate::disk_usage::DiskMeter;
+use crate::former_names::NameHistory;
 use crate::history::{History, Recorder, TaskMeters};
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
@@ -124,12 +125,15 @@ impl Agent {
         let volumes = config.volumes;
         let task_meters = TaskMeters::new(config.runtime.clone());
         let mut network = config.overlay.watch_report();
+        let names = NameHistory::new(&config.state_dir, &config.data_path);
         let (report_tx, report) = watch::channel(NodeReport::read(
             &volumes,
+            &names,
             &config.state_dir,
             network.borrow_and_update().clone(),
         ));
         let node = Arc::new(NodeContext {
+            names,
             saved_state: saved_state.clone(),
             instants: Instants::new(config.runtime.clone(), volumes.clone()),
             runtime: config.runtime,

@@ -29,6 +29,7 @@ mod data_service;
 pub mod decisions;
 mod disk_usage;
 mod ended_logs;
+mod former_names;
 mod history;
 mod image_pull;
 mod known_managers;

@@ -27,6 +27,7 @@ pub(crate) struct NodeContext {
     pub instants: Instants,
     /// Host name of this node.
     pub hostname: String,
+    pub names: crate::former_names::NameHistory,
     /// Text that differs for each boot of the machine.
     pub boot: String,
     pub statuses: Arc<StatusOutbox>,

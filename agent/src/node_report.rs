@@ -2,6 +2,7 @@
 
 use crate::data_path::Findings;
 use crate::disk_usage::DiskMeter;
+use crate::former_names::NameHistory;
 use crate::node_context::NodeContext;
 use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
@@ -53,6 +54,7 @@ pub struct NodeReport {
     strains: Vec<Strain>,
     is_stopping: bool,
     public_addresses: Vec<String>,
+    former_names: Vec<String>,
     network: overlay::Report,
     data_path: Findings,
 }
@@ -75,7 +77,12 @@ fn public_addresses() -> Vec<String> {
 
 impl NodeReport {
     /// Reads the current state. Errors are logged.
-    pub(crate) fn read(volumes: &Volumes, state_dir: &Path, network: overlay::Report) -> Self {
+    pub(crate) fn read(
+        volumes: &Volumes,
+        history: &NameHistory,
+        state_dir: &Path,
+        network: overlay::Report,
+    ) -> Self {
         let mut names = volumes.names_with_data();
         if names.len() > REPORTED_VOLUMES_MAX {
             tracing::warn!(
@@ -98,6 +105,7 @@ impl NodeReport {
             .take(REPORTED_VOLUMES_MAX)
             .collect();
         volumes.repeat_all_unmounts(plugin_volumes.clone());
+        let public_addresses = public_addresses();
         Self {
             plugins: volumes.volume_plugins(),
             plugin_volumes,
@@ -126,7 +134,8 @@ impl NodeReport {
             defects: Vec::new(),
             largest_on_disk: None,
             strains: Vec::new(),
-            public_addresses: public_addresses(),
+            former_names: history.update(&public_addresses),
+            public_addresses,
             is_stopping: volumes.retention().is_stopping.load(Ordering::Relaxed),
             network,
             data_path: Findings::default(),
@@ -166,6 +175,7 @@ impl NodeReport {
         description.defects.clone_from(&self.defects);
         description.largest_on_disk = self.largest_on_disk.as_ref().map(Into::into);
         description.strains = self.strains.iter().map(Into::into).collect();
+        description.former_names.clone_from(&self.former_names);
         description.is_stopping = self.is_stopping;
         description
             .public_addresses
@@ -275,9 +285,10 @@ pub(crate) async fn run(
         }
         let (volumes, state_dir) = (volumes.clone(), state_dir.clone());
         let network = network.borrow_and_update().clone();
+        let names = node.names.clone();
         let read = move || NodeReport {
             defects: defects(&state_dir),
-            ..NodeReport::read(&volumes, &state_dir, network)
+            ..NodeReport::read(&volumes, &names, &state_dir, network)
         };
         let Ok(mut now) = tokio::task::spawn_blocking(read).await else {
             continue;

@@ -46,6 +46,7 @@ use view::ClusterView;
 
 pub use members::has_members;
 pub use orchestrate::{fail_update, rollback, run_now};
+pub use place::matches as meets_constraint;
 
 /// Most changes in one transaction. Keeps log entries small, and limits what one refused transaction delays.
 const TRANSACTION_OPS_MAX: usize = 256;

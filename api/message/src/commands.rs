@@ -128,6 +128,7 @@ commands! {
         repository_move(repository): None = "clusterctl repository update --node NODE {}";
         repository_prune_damaged(repository): Data = "clusterctl repository prune --damaged {}";
         repository_prune_snapshot(snapshot, repository): Data = "clusterctl repository prune --snapshot {} {}";
+        repository_relocate(repository): None = "clusterctl repository update --location LOCATION {}";
         repository_rm(repository): Data = "clusterctl repository rm {}";
         restore_help(): None = "clusterctl restore --help";
         restore_resume(): Changes = "clusterctl restore --resume";
@@ -140,6 +141,7 @@ commands! {
         secret_create(secret): None = "clusterctl secret create {} FILE";
         secret_ls(): None = "clusterctl secret ls";
         secret_rm(secret): Data = "clusterctl secret rm {}";
+        service_constraint(removed: Quoted, added: Quoted, service): Pause = "clusterctl service update[ --constraint-rm {}][ --constraint-add {}] {}";
         service_limit_cpu(cpus, service): Pause = "clusterctl service update --limit-cpu {} {}";
         service_limit_memory(size, service): Pause = "clusterctl service update --limit-memory {} {}";
         service_logs(service): None = "clusterctl service logs {}";

@@ -461,6 +461,8 @@ pub enum FindingKind {
     Source,
     /// Logins with a user's password keep failing at the second factor.
     WrongCodes,
+    /// A setting depends on a host name or an address that its node no longer has.
+    FormerName,
     /// A machine has updates that need a reboot.
     Reboot,
     MixedVersions,
@@ -528,6 +530,7 @@ impl FindingKind {
             Self::Dns => "dns",
             Self::Source => "source",
             Self::WrongCodes => "wrong_codes",
+            Self::FormerName => "former_name",
             Self::Reboot => "reboot",
             Self::MixedVersions => "mixed_versions",
             Self::Omitted => "omitted",

@@ -23,8 +23,10 @@ pub const LEVEL_0_4: u32 = 6;
 /// Level of 0.5.0: the phases of releases, the health paths of routes, setting back the times of a wrong clock, and the
 /// encryption of all traffic.
 pub const LEVEL_0_5: u32 = 7;
+/// Level of 0.6.0: the former names of nodes, and putting a folder back that a restore has set aside.
+pub const LEVEL_0_6: u32 = 8;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_0_5;
+pub const LEVEL: u32 = LEVEL_0_6;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

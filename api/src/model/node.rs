@@ -179,6 +179,9 @@ pub struct NodeDescription {
     /// The node's kernel has no WireGuard, so its tunnel stops with the daemon.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub encrypts_in_daemon: bool,
+    /// Host names and IPv4 addresses that the machine no longer has. One of them is `hostname` until clusterd has restarted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
     /// Number of nodes whose probes arrive on the path that the cluster is about to switch to.
     #[serde(skip)]
     pub trial_peers: u32,

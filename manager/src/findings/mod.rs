@@ -19,6 +19,7 @@ pub(crate) mod data_changes;
 pub(crate) mod data_path;
 pub(crate) mod dns;
 pub(crate) mod encryption;
+pub(crate) mod former_names;
 pub(crate) mod health;
 pub(crate) mod jobs;
 pub(crate) mod load;

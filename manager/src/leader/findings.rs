@@ -114,6 +114,7 @@ pub(crate) fn of_workloads(
     found.extend(proxies::findings(state));
     found.extend(load::findings(state));
     found.extend(dns::findings(state));
+    found.extend(crate::findings::former_names::findings(state));
     found.extend(sources::findings(state));
     found.extend(crate::findings::users::findings(state, now));
     found.extend(crate::findings::releases::findings(state, now));

@@ -505,6 +505,7 @@ fn new_task(
 }
 
 /// Returns true if a constraint holds for a node.
-pub(crate) fn matches(node: &api::model::Node, constraint: &api::model::Constraint) -> bool {
+#[must_use]
+pub fn matches(node: &api::model::Node, constraint: &api::model::Constraint) -> bool {
     ConstraintFilter::new(constraint).matches(node)
 }

@@ -1,7 +1,7 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, NodeDescription, NodeId, StrainKind};
+use api::model::{LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, NodeDescription, NodeId, StrainKind};
 use api::state::{Op, State};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -75,6 +75,9 @@ pub(super) fn storable<'a>(
             .largest_on_disk
             .take_if(|user| user.kind == api::model::DiskUse::Bin);
         stored.defects.clear();
+    }
+    if state.level() < LEVEL_0_6 && !description.former_names.is_empty() {
+        stored.to_mut().former_names.clear();
     }
     stored
 }

@@ -68,6 +68,14 @@ impl Scene {
         Arc::make_mut(&mut self.0.services[1])
     }
 
+    fn pin_web(&mut self, hostname: &str) {
+        self.web().spec.template.placement.constraints = vec![Constraint {
+            key: ConstraintKey::Hostname,
+            equal: true,
+            value: hostname.into(),
+        }];
+    }
+
     fn web_task(&mut self) -> &mut TaskStatus {
         &mut Arc::make_mut(&mut self.0.tasks[1]).status
     }
@@ -725,6 +733,31 @@ fn machines() -> Scenes {
     let mut omitted = settle(many.collect());
     omitted.retain(|it| it.kind == FindingKind::Omitted);
     vec![
+        (
+            "A node has a new host name",
+            status(|scene| {
+                scene.pin_web("web2");
+                scene.node(2).description.hostname = "blog".into();
+            }),
+        ),
+        (
+            "A machine has a new host name, and clusterd has not restarted",
+            status(|scene| {
+                scene.pin_web("web2");
+                scene.node(2).description.former_names = vec!["web2".into()];
+            }),
+        ),
+        (
+            "A node has a new address",
+            status(|scene| {
+                scene.node(2).description.former_names = vec!["203.0.113.7".into()];
+                scene.node(2).spec.public_addresses = vec!["203.0.113.7".into()];
+                scene.web().spec.template.container.env = vec![
+                    "DB=mysql://203.0.113.7:3306".into(),
+                    "OTHER=203.0.113.77".into(),
+                ];
+            }),
+        ),
         (
             "A worker's disk is full",
             status(|it| it.node(2).description.low_disk_bytes = Some(0)),

@@ -73,6 +73,16 @@ fn real_folder(name: &str) -> Result<PathBuf, VolumeError> {
     check_no_mount(name, &real).map(|()| real)
 }
 
+/// Returns the path of a folder that a restore has set aside from the folder `name`.
+fn aside_folder(name: &str, aside: &str) -> Result<PathBuf, VolumeError> {
+    let path = Path::new(aside);
+    let meta = fs::symlink_metadata(path).map_err(VolumeError::io(name, "find", path))?;
+    if !meta.is_dir() || kept_origin(aside) != Some(name) {
+        return Err(VolumeError::NotFound(aside.to_owned()));
+    }
+    real_folder(aside)
+}
+
 /// Refuses a directory that can't be renamed, or whose mounts would leave with it.
 fn check_no_mount(name: &str, dir: &Path) -> Result<(), VolumeError> {
     let mounts = mounts_in(dir).map_err(VolumeError::io(name, "read the mounts of", dir))?;
@@ -168,7 +178,11 @@ impl Volumes {
             return Ok(());
         }
         kept_origin(aside).ok_or_else(|| VolumeError::NotFound(aside.to_owned()))?;
-        let files = self.plain_files(aside)?;
+        let files = if is_folder(name) {
+            aside_folder(name, aside)?
+        } else {
+            self.plain_files(aside)?
+        };
         if self.containers(aside).is_empty() {
             repository::postgres::leave_archives(&files)
                 .map_err(VolumeError::io(name, "write to", &files))?;
@@ -176,7 +190,7 @@ impl Volumes {
         self.check_switchable(name, false)?;
         self.discard_restore(copy.id)?;
         create_parent(name, &dir)?;
-        let linked = symlink(self.dir_of(aside), dir.join(ASIDE));
+        let linked = symlink(self.target(aside)?, dir.join(ASIDE));
         linked.map_err(VolumeError::io(name, "write to", &dir))?;
         let mut labels = self.record(aside).unwrap_or_default().labels;
         labels.remove(ASIDE_LABEL);

@@ -164,6 +164,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 ListVolumesRequest {
                     names: Vec::new(),
                     in_bin: bin,
+                    // Scripts pass the names to `volume rm`, which removes no folder.
+                    with_folders: !bin && !quiet,
                 },
             )
             .await?;
@@ -194,7 +196,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             })
         }
         Command::Inspect { volumes, json: _ } => {
-            let (rows, silent) = fetch(client, volumes.clone()).await?;
+            let (rows, silent) = fetch_with_folders(client, volumes.clone()).await?;
             warn(&silent);
             let is_known = |name: &String| rows.iter().any(|row| row.name == *name);
             let missing: Vec<&String> = volumes.iter().filter(|name| !is_known(name)).collect();
@@ -265,10 +267,23 @@ pub async fn fetch(
         client,
         ListVolumesRequest {
             names,
-            in_bin: false,
+            ..ListVolumesRequest::default()
         },
     )
     .await
+}
+
+/// Does the same as [`fetch`] for volumes and data folders.
+pub async fn fetch_with_folders(
+    client: &Client,
+    names: Vec<String>,
+) -> Result<(Vec<VolumeRow>, Vec<SilentNode>)> {
+    let request = ListVolumesRequest {
+        names,
+        in_bin: false,
+        with_folders: true,
+    };
+    list(client, request).await
 }
 
 async fn list(

@@ -370,28 +370,35 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Message>, Vec<M
             }
             let writers = backups::writers(&observed, &name).into_iter();
             let data = writers.flat_map(|it| scheduler::volumes::SlotRef::new(it, 1).data());
-            let others = data.filter(|it| {
-                !it.mount.read_only && !is_folder(&it.name) && !policies.contains_key(&it.name)
-            });
-            notes.extend(others.map(|it| {
-                warning!(
-                    "the dump of volume {name} leaves out volume {}", it.name;
-                    "give that its own x-backup, or x-backup: false"
-                )
-            }));
+            for other in
+                data.filter(|data| !data.mount.read_only && !policies.contains_key(&data.name))
+            {
+                let omission = warning!(
+                    "the dump of {} leaves out {}",
+                    data_title(&name),
+                    data_title(&other.name)
+                );
+                if other.mount.bind_root().is_none() {
+                    notes.insert(
+                        omission.and(advice!("give that its own x-backup, or x-backup: false")),
+                    );
+                } else if super::losses::is_local_data(state, &other) {
+                    notes.insert(omission.and(super::losses::back_up_folder(&other.name)));
+                }
+            }
         }
         let runner = backups::command_problem(state, &observed, &name, &policy.options);
         let problem = check(policy).err().or(runner);
         problems.extend(problem.map(|problem| message!("{}: {problem}", data_title(&name))));
         for service in backups::writers(&observed, &name) {
             let data = scheduler::volumes::SlotRef::new(service, 1).data();
-            let mut binds = data.filter(|it| it.mount.bind_root().is_some() && !it.mount.read_only);
-            let first = binds
-                .next()
-                .filter(|_| !policy.options.binds && policy.options.dump.is_empty());
-            notes.extend(first.map(|bind| {
-                message!("service {}: its backups leave out {}", service.spec.name, bind.name; "binds: true in x-backup includes folders")
-            }));
+            let binds: Vec<_> = data
+                .filter(|data| data.mount.bind_root().is_some() && !data.mount.read_only)
+                .collect();
+            if !binds.is_empty() && !policy.options.binds && policy.options.dump.is_empty() {
+                let paths = api::text::few(binds.iter().map(|bind| bind.name.as_str()));
+                notes.insert(message!("service {}: its backups leave out {paths}", service.spec.name; "binds: true in x-backup includes folders"));
+            }
         }
     }
     (problems.into_iter().collect(), notes.into_iter().collect())

@@ -10,13 +10,20 @@ use api::{advice, message};
 use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::protection::{Fate, Protection, fate, protection};
 use scheduler::volumes::standby::{Set, sets};
-use scheduler::volumes::{Observed, SlotRef, is_giving_up, observe, plugin_of, policies};
+use scheduler::volumes::{Data, Observed, SlotRef, is_giving_up, observe, plugin_of, policies};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ADD_STANDBY: &str =
     "add `x-standby: {failover: automatic}` to the volume in its Compose file";
 const ADD_BACKUP: &str =
     "add `x-backup` to the volume in its Compose file, with a repository elsewhere";
+
+/// Returns the advice for a folder that has no backup. Only a volume can have `x-backup`.
+pub(super) fn back_up_folder(path: &str) -> Message {
+    advice!(
+        "to back up a folder, mount it as a volume with `x-backup` and `driver_opts: {{type: none, o: bind, device: {path}}}`"
+    )
+}
 
 /// Returns a note for each node whose loss would stop a service or lose data.
 #[must_use]
@@ -289,7 +296,8 @@ impl<'a> Cluster<'a> {
                         .extend(set.into_iter().flat_map(|set| failing_over(state, set)));
                     "a shorter `every` in x-standby loses less".into()
                 }
-                _ if is_folder(name) => {
+                _ if is_folder(name) && data.backup.is_none() => back_up_folder(name),
+                _ if is_folder(name) && state.nodes().len() > 1 => {
                     "use a named volume with `x-standby` in place of the folder".into()
                 }
                 _ if data.standby.is_some() => data.failover_problems.first().cloned().unwrap_or(
@@ -355,36 +363,78 @@ fn half_updated<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a str> {
     held.map(|it| it.spec.name.as_str()).collect()
 }
 
-/// Returns the remark about the volumes of a new stack that are lost with their machine.
+/// Returns true for a volume or a data folder that a service writes, and whose files only its machine has.
+pub(super) fn is_local_data(state: &State, data: &Data<'_>) -> bool {
+    if data.mount.read_only {
+        return false;
+    }
+    if !is_folder(&data.name) {
+        return !data.mount.has_plugin() && data.mount.options.driver_opts.is_empty();
+    }
+    let mut kinds = state
+        .nodes()
+        .values()
+        .filter_map(|node| node.description.paths.get(&data.name));
+    !kinds.any(|kind| matches!(kind, PathKind::File | PathKind::Shared))
+}
+
+/// Returns the volumes and folders of a service that no policy protects.
+fn unprotected(state: &State, service: &Service) -> Vec<String> {
+    let data = SlotRef::new(service, 1).data();
+    let mut own: Vec<Data<'_>> = data.filter(|data| is_local_data(state, data)).collect();
+    if own.is_empty() {
+        return Vec::new();
+    }
+    let all = policies(state);
+    let policies: Vec<_> = own.iter().filter_map(|data| all.get(&data.name)).collect();
+    // A policy covers the service's other volumes too, but its binds only on request.
+    let covers_binds = policies
+        .iter()
+        .flat_map(|policy| &policy.backup)
+        .any(|backup| backup.options.binds);
+    if !policies.is_empty() {
+        own.retain(|data| data.mount.bind_root().is_some() && !covers_binds);
+    }
+    own.into_iter().map(|data| data.name).collect()
+}
+
+/// Returns the remark about the volumes and folders of a new stack that are lost with their machine.
 pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<Message> {
-    let policies = std::cell::LazyCell::new(|| policies(state));
-    let (mut services, mut volumes) = (BTreeSet::new(), BTreeSet::new());
+    let mut services = BTreeSet::new();
+    let mut lost = BTreeSet::new();
     for service in state.services_of_stack(stack) {
         let spec = &service.spec;
-        let own = Vec::from_iter(SlotRef::new(service, 1).data().filter(|it| {
-            let is_local = !it.mount.has_plugin() && it.mount.options.driver_opts.is_empty();
-            is_local && !it.mount.read_only && !is_folder(&it.name)
-        }));
         let is_held = spec.mode.replicas().is_some()
             && !spec.job
             && !spec.template.placement.ignore_volumes
             && !scheduler::has_members(service);
-        // A policy covers the service's other volumes too.
-        if is_held && !own.is_empty() && !own.iter().any(|it| policies.contains_key(&it.name)) {
+        let own = unprotected(state, service);
+        if is_held && !own.is_empty() {
             services.insert(spec.name.as_str());
-            volumes.extend(own.into_iter().map(|it| it.name));
+            lost.extend(own);
         }
     }
-    let cure = if state.nodes().len() > 1 {
-        ADD_STANDBY
-    } else {
-        ADD_BACKUP
-    };
-    (!volumes.is_empty()).then(|| {
-        message!(
-            "if a machine is lost, so is its data in {}, and {} {}",
-            few(volumes.iter().map(String::as_str)), few(services.iter().copied()), plural(services.len(), "stops", "stop");
-            "to prevent that, {cure}"
-        )
+    if lost.is_empty() {
+        return None;
+    }
+    let mut remark = message!(
+        "if a machine is lost, so is its data in {}, and {} {}",
+        few(lost.iter().map(String::as_str)),
+        few(services.iter().copied()),
+        plural(services.len(), "stops", "stop")
+    );
+    let (folders, volumes): (Vec<_>, Vec<_>) = lost.iter().partition(|name| is_folder(name));
+    if !volumes.is_empty() {
+        let cure = if state.nodes().len() > 1 {
+            ADD_STANDBY
+        } else {
+            ADD_BACKUP
+        };
+        remark = remark.and(advice!("to prevent that, {cure}"));
+    }
+    Some(match folders[..] {
+        [] => remark,
+        [only] => remark.and(back_up_folder(only)),
+        _ => remark.and(back_up_folder("PATH")),
     })
 }

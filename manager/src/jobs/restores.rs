@@ -143,7 +143,12 @@ fn former_data(
     if places.is_empty() {
         return places;
     }
-    let cure = kept.filter(|name| !is_folder(name));
+    let cure = kept.filter(|name| {
+        // A folder behind a symbolic link is set aside under its real path.
+        !is_folder(name)
+            || (api::model::aside_origin(name) == Some(&volume.name)
+                && node.description.feature_level() >= api::model::LEVEL_0_6)
+    });
     let cure = cure.map(|name| format!(" {} puts it back.", Command::volume_restore(None, &name)));
     let (title, cure) = (data_title(&volume.name), cure.unwrap_or_default());
     format!("The former data of {title} is kept {places}.{cure}")

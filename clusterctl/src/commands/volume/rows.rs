@@ -98,8 +98,12 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
                 group.nodes.push(on);
             }
             None => groups.push(VolumeRow {
+                driver: match &on.plugin {
+                    Some(plugin) => plugin.clone(),
+                    None if api::model::is_folder(&volume.name) => "folder".into(),
+                    None => "local".into(),
+                },
                 name: volume.name,
-                driver: on.plugin.clone().unwrap_or_else(|| "local".into()),
                 labels: volume.labels,
                 nodes: vec![on],
             }),

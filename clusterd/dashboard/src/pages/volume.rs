@@ -80,6 +80,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         .list_volumes(ListVolumesRequest {
             names: vec![name.into()],
             in_bin: false,
+            with_folders: true,
         })
         .await?;
     let proof = listed.into_inner().volumes.into_iter().find_map(|row| {

@@ -6,6 +6,7 @@ use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, text};
 use api::model::SubjectKind;
+use api::model::is_folder;
 use api::proto::{BackupState, ListVolumesRequest, MoveStatus, MoveStep, VolumePlace, VolumeRow};
 use maud::{Markup, html};
 use tonic::Status;
@@ -25,12 +26,15 @@ fn name(row: &VolumeRow) -> &str {
 pub(super) async fn detail(session: &Session, address: &Address) -> Result<Markup, Status> {
     let reply = session
         .read()
-        .list_volumes(ListVolumesRequest::default())
+        .list_volumes(ListVolumesRequest {
+            with_folders: true,
+            ..ListVolumesRequest::default()
+        })
         .await?
         .into_inner();
     // A node that has measured its disk also knows the volumes that have too many files for a quick count.
     let is_large = |it: &api::proto::Volume| {
-        it.size.is_none() && it.driver.is_empty() && it.options.is_empty()
+        it.size.is_none() && it.driver.is_empty() && it.options.is_empty() && !is_folder(&it.name)
     };
     let large = reply
         .volumes
@@ -75,7 +79,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         }
         div.card id="volumes" {
             @if reply.volumes.is_empty() {
-                (parts::empty("No volumes", "The named volumes of services appear here, with their backups."))
+                (parts::empty("No volumes", "The named volumes and data folders of services appear here, with their backups."))
             } @else {
                 (parts::table(&["Volume", "Node", "Size", "Used by", "Backup", "Standby", ""], &rows))
                 (pager)
@@ -116,7 +120,9 @@ fn row(row: &VolumeRow, moving: Option<&MoveStatus>, nodes: &Nodes, has_actions:
             td.actions {
                 @if has_actions && is_usable {
                     (parts::action("Back up", &[("do", "backup"), ("name", name(row)), ("from", &node)]))
-                    (parts::action("Move", &[("do", "move"), ("name", name(row)), ("from", &node)]))
+                    @if !is_folder(name(row)) {
+                        (parts::action("Move", &[("do", "move"), ("name", name(row)), ("from", &node)]))
+                    }
                 }
             }
         }

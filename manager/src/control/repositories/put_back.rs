@@ -5,8 +5,8 @@ use crate::control::volumes::{self, bin};
 use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
 use api::model::{
-    Command, LEVEL_0_5, Message, Node, NodeId, TaskState, aside_time, bin_origin, kept_origin,
-    split_slot, unnamed_name, unnamed_slot,
+    Command, LEVEL_0_5, LEVEL_0_6, Message, Node, NodeId, TaskState, aside_time, bin_origin,
+    is_folder, kept_origin, split_slot, unnamed_name, unnamed_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -42,6 +42,29 @@ fn source(
         Some(copy) if named.is_empty() => Ok(copy.node),
         _ => Ok(volumes::choose(copies, named, "--node")?.node),
     }
+}
+
+/// Returns the node of a folder that was set aside. Nodes don't report such folders, but each is beside its origin.
+fn node_of_folder(
+    state: &State,
+    observed: &Observed<'_>,
+    request: &RestoreVolumeRequest,
+    origin: &str,
+) -> Result<NodeId, Refusal> {
+    let aside = &request.name;
+    if !request.new_name.is_empty() {
+        return Err(Refusal::first(
+            message!("{aside} is a folder"; "to copy it into a volume, use {command}" => any_volume_import()),
+        ));
+    }
+    let copy = volumes::choose(volumes::find(observed, origin)?, &request.node, "--node")?;
+    let node = state.nodes().get(&copy.node);
+    if node.is_some_and(|node| node.description.feature_level() < LEVEL_0_6) {
+        return Err(Refusal::first(
+            message!("node {} runs an earlier version, which can't put a folder back", copy.hostname; "upgrade clusterd there"),
+        ));
+    }
+    Ok(copy.node)
 }
 
 /// Returns the reason why the next task of a slot would not take files that are on a node.
@@ -123,9 +146,12 @@ pub fn begin(
 ) -> Result<(Vec<Op>, Vec<Message>), Refusal> {
     let (observed, aside) = (observe(state), &request.name);
     let is_in_bin = bin_origin(aside).is_some();
-    let node = match is_in_bin {
-        true => bin::holder(state, aside, &request.node)?,
-        false => source(&observed, (aside, origin), &request.node)?,
+    let node = if is_folder(aside) {
+        node_of_folder(state, &observed, request, origin)?
+    } else if is_in_bin {
+        bin::holder(state, aside, &request.node)?
+    } else {
+        source(&observed, (aside, origin), &request.node)?
     };
     check_release(state, node)?;
     let of_origin = RestoreVolumeRequest {

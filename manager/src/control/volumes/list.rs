@@ -107,7 +107,11 @@ pub async fn list(
     let answers = join_all(asked).await;
     // Read after the answers, so that each listed volume has its users.
     let state = control.local.handle.read(State::clone);
-    let mut reply = merge(&request.names, places.into_iter().zip(answers), &state);
+    let mut answers: Vec<_> = places.into_iter().zip(answers).collect();
+    if request.with_folders {
+        add_folders(&state, &request.names, &mut answers);
+    }
+    let mut reply = merge(&request.names, answers.into_iter(), &state);
     crate::jobs::standbys::rows::add_to_rows(&control.standbys, &state, &mut reply.volumes);
     if request.in_bin {
         // Nodes of earlier versions list their other volumes.
@@ -122,6 +126,46 @@ pub async fn list(
         reply.volumes.retain(|row| row.node_id == own);
     }
     Ok(reply)
+}
+
+/// Adds the data folders with these paths, or all if there are none. Only the state lists them.
+fn add_folders(
+    state: &State,
+    paths: &[String],
+    answers: &mut Vec<(Place, Result<Vec<Volume>, String>)>,
+) {
+    let observed = observe(state);
+    let folders = observed
+        .volumes
+        .values()
+        .filter(|data| is_folder(&data.name));
+    for folder in folders.filter(|folder| paths.is_empty() || paths.contains(&folder.name)) {
+        for copy in folder.copies.iter().filter(|copy| copy.state.holds_data()) {
+            let volume = Volume {
+                name: folder.name.clone(),
+                mountpoint: folder.name.clone(),
+                ..Volume::default()
+            };
+            match answers
+                .iter_mut()
+                .find(|(place, _)| place.node == copy.node)
+            {
+                Some((_, Ok(volumes))) => volumes.push(volume),
+                Some((place, Err(_))) => place.known.push(volume.name),
+                // The node was removed.
+                None => {
+                    let place = Place {
+                        node: copy.node,
+                        hostname: copy.hostname.clone(),
+                        addr: String::new(),
+                        is_down: true,
+                        known: Vec::new(),
+                    };
+                    answers.push((place, Ok(vec![volume])));
+                }
+            }
+        }
+    }
 }
 
 /// Combines the nodes' answers. For a node without one, the volumes that it last reported are listed.

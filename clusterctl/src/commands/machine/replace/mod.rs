@@ -121,7 +121,7 @@ impl Former {
     }
 
     async fn sources(&self, client: &Client) -> Result<Vec<(Source, String)>> {
-        let (volumes, _) = volume::fetch(client, Vec::new()).await?;
+        let (volumes, _) = volume::fetch_with_folders(client, Vec::new()).await?;
         Ok(sources::of(&volumes, &self.id, &self.repositories))
     }
 }
@@ -255,7 +255,7 @@ async fn confirm(
         return Ok(());
     }
     others.extend(sources::doubts(
-        &volume::fetch(client, Vec::new()).await?.0,
+        &volume::fetch_with_folders(client, Vec::new()).await?.0,
         &former.id,
     ));
     board::print(format_args!(
@@ -263,7 +263,7 @@ async fn confirm(
     ));
     let volumes = sources
         .iter()
-        .map(|(source, volume)| format!("volume {volume} {source}"));
+        .map(|(source, volume)| format!("{} {source}", api::model::data_title(volume)));
     volumes
         .chain(others)
         .for_each(|line| board::print(format_args!("  {line}")));

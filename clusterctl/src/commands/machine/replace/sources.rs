@@ -2,7 +2,7 @@
 
 use crate::commands::volume::rows::{OnNode, VolumeRow};
 use crate::time;
-use api::model::DataCopy;
+use api::model::{DataCopy, is_folder};
 use api::proto::CopyKind;
 use api::warning;
 use std::fmt;
@@ -68,7 +68,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// Returns the volumes whose current copy is on a node. `lost` are the repositories on that node.
+/// Returns the volumes and folders whose current copy is on a node. `lost` are the repositories on that node.
 pub fn of(volumes: &[VolumeRow], node: &str, lost: &[String]) -> Vec<(Source, String)> {
     let sources = volumes.iter().filter_map(|volume| {
         let on = volume.nodes.iter().find(|on| on.id == node)?;
@@ -76,6 +76,10 @@ pub fn of(volumes: &[VolumeRow], node: &str, lost: &[String]) -> Vec<(Source, St
         (is_current && on.plugin.is_none()).then(|| (source(on, lost), volume.name.clone()))
     });
     let mut sources = Vec::from_iter(sources);
+    // A folder without a backup never starts empty by itself, because the user may copy it to another node.
+    sources.retain(|(source, name)| {
+        !is_folder(name) || !matches!(source, Source::Nothing | Source::Unused)
+    });
     sources.sort();
     sources
 }

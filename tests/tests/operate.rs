@@ -22,3 +22,9 @@ fn the_operator_finds_no_fault() {
 fn a_later_release_ends_the_advice_about_a_failed_commit() {
     run("push failing-migration, release good, follow-cures");
 }
+
+#[test]
+#[ignore = "long: make test-long"]
+fn work_beside_the_database_does_not_crash_it() {
+    run("end-exec, endless-build, kill db-node briefly");
+}

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use api::model::aside_time;
 
 use super::{
-    archive,
+    archive, beside_database,
     checks::{cures, encryption},
     clients::now_ms,
     cluster::{Cluster, Snapshot, clusterctl},
@@ -110,7 +110,12 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::Clone => super::copies::clone(cluster),
         Action::Rehearse => super::copies::rehearse(cluster),
         Action::LosePack => storage::lose_pack(cluster),
-        Action::EmptyVolume => storage::empty_volume(cluster),
+        Action::EmptyVolume => {
+            cluster.may_crash = true;
+            storage::empty_volume(cluster)
+        }
+        Action::EndExec => beside_database::end_exec(cluster),
+        Action::EndlessBuild => beside_database::endless_build(cluster),
         Action::Thin(store) => {
             let oldest = oldest_snapshot(cluster, store)?;
             // `keep` may have removed it meanwhile.

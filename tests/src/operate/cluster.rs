@@ -69,6 +69,10 @@ pub struct Cluster<'a> {
     pub restored: BTreeMap<Store, (i64, i64)>,
     /// True if a failover may lose writes in the current step.
     pub may_fail_over: bool,
+    /// True if the current step has taken the database's disk space or files.
+    pub may_crash: bool,
+    /// Crashes that the database has logged so far.
+    pub crashes: BTreeSet<String>,
     /// Instant of the last promotion that a check has seen.
     pub promoted_ms: Option<i64>,
     /// Ids of the snapshots that were restored and opened.
@@ -98,6 +102,8 @@ impl<'a> Cluster<'a> {
             stated_ms: BTreeMap::new(),
             restored: BTreeMap::new(),
             may_fail_over: false,
+            may_crash: false,
+            crashes: BTreeSet::new(),
             promoted_ms: None,
             verified: BTreeSet::new(),
             print,

@@ -22,6 +22,7 @@ pub fn suffer<'a>(cluster: &mut Cluster<'a>, fault: Fault, node: Node<'a>) -> Re
     (cluster.print)(&format!("   the fault begins on {}", node.name()));
     cluster.away = Some(node.name());
     cluster.may_fail_over |= !matches!(fault.kind, FaultKind::Shutdown | FaultKind::FullDisk);
+    cluster.may_crash |= fault.kind == FaultKind::FullDisk;
     match fault.kind {
         FaultKind::Shutdown => node.shutdown()?,
         FaultKind::PowerLoss => node.power_off()?,

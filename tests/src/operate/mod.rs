@@ -6,6 +6,7 @@
 
 mod actions;
 mod archive;
+mod beside_database;
 mod checks;
 mod clients;
 mod cluster;

@@ -58,6 +58,10 @@ pub enum Action {
     /// Continues with the database's standby although its node works.
     Promote,
     Prune,
+    /// Kills the client of a shell in the database's container.
+    EndExec,
+    /// Runs a build on the database's node that needs more space than its disk has.
+    EndlessBuild,
     /// Removes the stack and deploys it again.
     Redeploy,
     /// Removes the stack and a volume, brings the volume back from the bin, and deploys again.
@@ -142,6 +146,7 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::RestoreAt, Action::RollbackAt, Action::Burn],
         vec![Action::Clone, Action::Rehearse],
         vec![Action::Promote],
+        vec![Action::EndExec, Action::EndlessBuild],
         vec![
             Action::Prune,
             Action::Redeploy,
@@ -247,6 +252,8 @@ impl fmt::Display for Action {
             Self::Thin(store) => write!(f, "thin {}", store.key()),
             Self::RebootAll => write!(f, "reboot-all"),
             Self::Promote => write!(f, "promote"),
+            Self::EndExec => write!(f, "end-exec"),
+            Self::EndlessBuild => write!(f, "endless-build"),
             Self::Prune => write!(f, "prune"),
             Self::Revive => write!(f, "revive"),
             Self::Undelete => write!(f, "undelete"),

@@ -1,5 +1,6 @@
 //! The checks of a run, one file for each.
 
+mod crashes;
 pub mod cures;
 pub mod encryption;
 mod leftovers;
@@ -42,6 +43,8 @@ pub enum Check {
     Leftovers,
     /// No daemon logs a panic.
     Panics,
+    /// The database logs no crash that no step has caused.
+    Crashes,
 }
 
 /// The failure of a check.
@@ -77,6 +80,7 @@ pub(super) fn after_step(cluster: &mut Cluster<'_>) -> Result<()> {
     if !serving::check(cluster)? {
         cures::check(cluster)?;
     }
+    crashes::check(cluster)?;
     writes::check(cluster)?;
     encryption::check(cluster)?;
     snapshots::check(cluster)

@@ -59,6 +59,7 @@ mod screens;
 mod secrets;
 mod settings;
 mod shell;
+mod small_server;
 mod sources;
 mod stacks;
 mod update_waits;

@@ -19,13 +19,13 @@ use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
 const PASSPHRASE: &str = "correct horse battery";
 
 /// Writes the file `pass`, and returns the beginning of a command that creates a repository with it.
-fn create(node: Shell<'_>) -> Result<&'static str> {
+pub fn create(node: Shell<'_>) -> Result<&'static str> {
     node.ok(&format!("echo '{PASSPHRASE}' >pass"))?;
     Ok("c repository create --passphrase-file pass")
 }
 
 /// Creates the repository `offsite` on a server, with the keys in the file `keys`.
-fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
+pub fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
     node.ok(&format!(
         "printf 'AWS_ACCESS_KEY_ID={ACCESS_KEY}\\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\\n' >keys"
     ))?;
@@ -35,14 +35,14 @@ fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
 }
 
 /// Returns a script that runs the first command in backticks that `status` prints with this beginning.
-fn cure(start: &str) -> String {
+pub fn cure(start: &str) -> String {
     format!(
         "line=$(c status | grep -o 'clusterctl {start}[^`]*' | head -1); test -n \"$line\"; eval \"$line\""
     )
 }
 
 /// Returns the ids of a service's running tasks.
-fn tasks(node: Shell<'_>, service: &str) -> Result<String> {
+pub fn tasks(node: Shell<'_>, service: &str) -> Result<String> {
     let filter = r#".[] | select(.status.state == "running").id"#;
     node.ok(&format!(
         "c service ps --format json {service} | jq -r '{filter}'"

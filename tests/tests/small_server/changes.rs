@@ -1,0 +1,85 @@
+//! The server loses power, gets another name, and has data in a folder.
+
+use super::{mount_disk, write_dockerfile};
+use crate::shell::{contains, in_lab, on_own_disks};
+use crate::volume_backups::{create, cure};
+use anyhow::{Context, ensure};
+
+#[test]
+fn the_first_files_of_a_volume_are_on_disk_before_its_container_starts() {
+    in_lab(1, |[node]| {
+        mount_disk(node, 64, "/var/lib/clusterd/volumes")?;
+        let files = "FROM busybox:1\nRUN mkdir /few /many; seq 1000 | tee /few/1 $(seq 100 | sed s,^,/many/,) >/dev/null";
+        write_dockerfile(node, "site", files)?;
+        node.ok("c build -t site site; c volume create --node self existing")?;
+        for (volume, folder) in [("new", "few"), ("existing", "few"), ("large", "many")] {
+            // The copy has what a power loss would leave.
+            let script = format!(
+                "c run -d -v {volume}:/{folder} site sleep 1000 >/dev/null
+                cp disk {volume}.disk; mkdir {volume}; mount -o loop {volume}.disk {volume}
+                wc -l <{volume}/{volume}/_data/1"
+            );
+            node.prints(&script, "1000")?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn status_names_the_constraints_with_a_former_host_name() {
+    in_lab(1, |[node]| {
+        node.deploy(
+            "services:
+  db: {<<: *idle, deploy: {placement: {constraints: [node.hostname == node1]}, update_config: {monitor: 100ms}}}
+  idle: {<<: *idle, deploy: {placement: {constraints: [node.hostname == node1]}, replicas: 0}}",
+        )?;
+        // A new volume makes the node report at once.
+        node.ok("hostname shop-prod; c volume create --node self any")?;
+        node.prints_soon("c status", "gives up when clusterd restarts")?;
+        node.0.stop()?;
+        node.0.start()?;
+        node.prints_soon("c status", "s_db can't start again on node shop-prod")?;
+        node.prints_soon(
+            "c status",
+            "s_idle depends on node1, a former name of node shop-prod",
+        )?;
+        for _service in ["s_db", "s_idle"] {
+            node.ok(&cure("service update"))?;
+        }
+        node.prints_soon("c status --check", "")?;
+        node.runs_on("s_db", "shop-prod")
+    });
+}
+
+#[test]
+fn a_data_folder_is_named_listed_backed_up_as_advised_and_put_back() {
+    on_own_disks(1, |[node]| {
+        let said = node.deploy("services: {db: {<<: *idle, volumes: ['./data:/data']}}")?;
+        contains(&said, &["so is its data in /srv/data, and s_db stops"])?;
+        node.ok("c exec s_db sh -c 'echo first >/data/rows'")?;
+        node.prints_soon("c volume ls | grep folder", "/srv/data")?;
+        ensure!(node.ok("c volume ls -q")?.is_empty());
+
+        let options = said.split('`').find(|part| part.starts_with("driver_opts"));
+        let options = options.context("the note has no advice")?;
+        node.ok(&format!("{} spare /srv/backups", create(node)?))?;
+        node.deploy(&format!(
+            "services: {{db: {{<<: *idle, volumes: ['data:/data']}}}}
+volumes: {{data: {{{options}, x-backup: {{to: spare, schedule: '@yearly'}}}}}}"
+        ))?;
+        node.prints_soon("c volume ls | grep folder", " ago")?;
+
+        node.ok("c exec s_db sh -c 'echo second >/data/rows'")?;
+        let said = node.ok("c volume restore /srv/data")?;
+        node.prints("c exec s_db cat /data/rows", "first")?;
+        node.fails(
+            "c volume restore /srv/data.aside-20200101-000000",
+            "No such file",
+        )?;
+        let put_back = said
+            .split('`')
+            .find(|part| part.contains("restore /srv/data.aside-"));
+        node.ok(put_back.context("the restore names no way back")?)?;
+        node.prints("c exec s_db cat /data/rows", "second")
+    });
+}

@@ -23,11 +23,11 @@ help: ## Show this
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
 
 build: ## Build target/release/clusterd and clusterctl
-	@tests/deps build
+	@tests/setup/deps build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl
 
 packages: ## Write a .deb, an .rpm and a .tar.gz to target/packages; ARCH=arm64 or amd64 for the other architecture
-	@ARCH=$(ARCH) tests/deps packages
+	@ARCH=$(ARCH) tests/setup/deps packages
 ifeq ($(ARCH),$(HOST_ARCH))
 	$(CARGO) build --locked --release -p clusterd -p clusterctl
 	clusterd/packaging/build $(OUT)/release
@@ -39,56 +39,56 @@ else
 endif
 
 macos: ## Write clusterctl for macOS on Apple silicon to target/packages
-	@tests/deps macos
+	@tests/setup/deps macos
 	PROFILE=$(PROFILE) clusterd/packaging/macos
 
 demo: ## Show a cluster of three hosts on this machine: HTTPS, a bad release and a lost node (root); KEEP=1 leaves it running
-	@tests/deps demo
+	@tests/setup/deps demo
 	@$(call demo_build,demo)
 	@tests/demo.sh
 
 tour: ## Show more, with Docker's tutorials for Flask and WordPress, on two hosts (root); KEEP=1 leaves them running
-	@tests/deps demo
+	@tests/setup/deps demo
 	@$(call demo_build,all)
 	@tests/tour.sh
 
 images: ## Build the test images from Debian packages: target/images (root)
-	@tests/deps images
+	@tests/setup/deps images
 	@tests/images/build
 
 test: ## Run all tests, those with namespaces and containers too (root)
-	@tests/deps test
+	@tests/setup/deps test
 	@tests/run
 
 test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
-	@tests/deps test
+	@tests/setup/deps test
 	$(CARGO) build --workspace --bins --tests
 	@TARGETS=--tests tests/images/build
-	@tests/backup-tools
-	@tests/acme-tools
+	@tests/setup/backup-tools
+	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
 
 test-vm: ## Test containers, limits, networks and a cluster in guests with Debian's newest kernel (root); FILTER=regex chooses
-	@tests/deps test-vm
+	@tests/setup/deps test-vm
 	@tests/vm/run "$$FILTER"
 	$(if $(FILTER),,$(MAKE) test-vm-cluster)
 
 test-vm-cluster: ## Only the last part of test-vm: two guests install the .deb and form a cluster (root); DEB=FILE takes one that exists
-	@tests/deps test-vm
+	@tests/setup/deps test-vm
 	@tests/images/build
 	$(if $(DEB),,$(MAKE) packages)
 	@tests/vm/cluster/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_amd64.deb)
 
 test-machines: ## Test packages, `clusterd install` and `clusterctl machine` on machines with systemd (root); FILTER=text chooses
-	@tests/deps test-machines
+	@tests/setup/deps test-machines
 	$(CARGO) build --workspace --bins --tests
 	@TARGETS=--tests tests/images/build
-	@tests/backup-tools
-	@tests/acme-tools
+	@tests/setup/backup-tools
+	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test machines -- --test-threads=1 $(FILTER)
 
 test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there (root); DEB=FILE takes one that exists
-	@tests/deps test-arm64
+	@tests/setup/deps test-arm64
 	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
@@ -122,9 +122,9 @@ soak: ## Run the long tests for about two hours: simulator, black box, crashes, 
 	$(MAKE) failovers
 
 failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with Patroni, and check the data each time (root): LOSSES=n SEED=n
-	@tests/deps test-machines
+	@tests/setup/deps test-machines
 	@tests/images/build
-	@tests/backup-tools
+	@tests/setup/backup-tools
 	$(CARGO) build --workspace --bins
 	@tests/images/build-patroni
 	$(OUT)/debug/failovers $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
@@ -132,9 +132,9 @@ failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with
 	$(OUT)/debug/failovers --replace
 
 operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id POSTGRES=15|17|18
-	@tests/deps test
+	@tests/setup/deps test
 	@tests/images/build
-	@tests/backup-tools
+	@tests/setup/backup-tools
 	$(CARGO) build --workspace --bins
 	$(if $(filter 17 18,$(POSTGRES)),@tests/images/build-postgres $(POSTGRES))
 	$(OUT)/debug/operate $(if $(POSTGRES),--postgres $(POSTGRES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
@@ -149,7 +149,7 @@ releases: ## Run random histories of good and bad releases with interruptions: H
 	$(CARGO) run --release -p sim --bin edits -- --releases $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
 
 blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while clients use it, and judge what they saw (root): SECONDS=60 SEED=n
-	@tests/deps test
+	@tests/setup/deps test
 	@tests/images/build
 	$(CARGO) build --workspace --bins
 	$(CARGO) build -p false-clock
@@ -165,11 +165,11 @@ large: ## Let a manager join a state of 500 MB while others write, and say how l
 	$(CARGO) test --release -p raft-store --lib joins_500_mb -- --ignored --nocapture
 
 bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses, EARLIER=commit adds a release
-	@tests/deps bench
-	@tests/newest-docker
-	@tests/proxy-peers
-	@tests/docker-plugins
-	@tests/backup-tools
+	@tests/setup/deps bench
+	@tests/setup/newest-docker
+	@tests/setup/proxy-peers
+	@tests/setup/docker-plugins
+	@tests/setup/backup-tools
 	@tests/images/build
 	@tests/images/build-postgres 17
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
@@ -181,7 +181,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 # Beside --all-targets, cargo ignores --test.
 	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deny tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deny tests/setup/deps tests/setup/newest-docker tests/setup/proxy-peers tests/setup/docker-plugins tests/setup/backup-tools tests/setup/acme-tools tests/setup/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

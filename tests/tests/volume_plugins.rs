@@ -11,7 +11,7 @@ fn start_plugin(node: Shell<'_>) -> Result<()> {
     let rclone = paths::bin_dir()?.with_file_name("peers/bin/rclone");
     ensure!(
         rclone.is_file(),
-        "{} is missing: create it with `tests/backup-tools`",
+        "{} is missing: create it with `tests/setup/backup-tools`",
         rclone.display()
     );
     node.ok(&format!(

@@ -65,14 +65,14 @@ pub fn image(name: &str) -> Result<PathBuf> {
     )
 }
 
-/// Returns the folder with buildx and Compose, which `tests/docker-plugins` creates.
+/// Returns the folder with buildx and Compose, which `tests/setup/docker-plugins` creates.
 pub fn docker_plugins() -> Result<PathBuf> {
     let path = bin_dir()?.with_file_name("peers/cli-plugins");
     if path.is_dir() {
         return Ok(path);
     }
     bail!(
-        "{} is missing: create it with `tests/docker-plugins`",
+        "{} is missing: create it with `tests/setup/docker-plugins`",
         path.display()
     )
 }

@@ -52,7 +52,7 @@ pub fn throughput_gbit(client_pid: i32, server_pid: i32, address: &str) -> Resul
         .stderr(Stdio::piped());
     let mut server = in_network_of(&mut server, server_pid)?
         .spawn()
-        .context("cannot run iperf3: install it with `tests/deps bench`")?;
+        .context("cannot run iperf3: install it with `tests/setup/deps bench`")?;
     let measure = || -> Result<f64> {
         wait_for("iperf3 listens", Duration::from_secs(10), || {
             Ok(listens(server_pid))

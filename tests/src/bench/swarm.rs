@@ -28,7 +28,7 @@ exec dockerd --data-root /var/lib/clusterd/docker --exec-root /run/docker \
     --userland-proxy-path $(command -v docker-proxy) \
     --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /clusterd.docker --insecure-registry $2";
 
-/// Returns the folder into which `tests/newest-docker` unpacks dockerd.
+/// Returns the folder into which `tests/setup/newest-docker` unpacks dockerd.
 fn peer_dir() -> Result<PathBuf> {
     Ok(paths::bin_dir()?.with_file_name("peers/docker/bin"))
 }
@@ -40,7 +40,7 @@ pub fn version() -> Result<String> {
         .args(["-c", "PATH=$1:$PATH:/usr/sbin exec dockerd --version", "sh"])
         .arg(peer_dir()?);
     let output = run::with_timeout(&mut command, b"", LIMIT)?.checked();
-    let output = output.context("cannot run dockerd: install it with `tests/deps bench`")?;
+    let output = output.context("cannot run dockerd: install it with `tests/setup/deps bench`")?;
     Ok(output.stdout.trim().to_owned())
 }
 
@@ -89,7 +89,7 @@ impl Swarm {
             self.daemons.push(
                 command
                     .spawn()
-                    .context("cannot start dockerd: install it with `tests/deps bench`")?,
+                    .context("cannot start dockerd: install it with `tests/setup/deps bench`")?,
             );
         }
         let image = std::fs::read(paths::image("busybox")?)?;

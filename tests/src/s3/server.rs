@@ -21,7 +21,7 @@ pub fn tool(name: &str) -> Result<PathBuf> {
     let in_target = |folder: &Path| folder.join("peers/bin").join(name);
     (program.ancestors().map(in_target))
         .find(|path| path.is_file())
-        .with_context(|| format!("{name} is missing: fetch it with `tests/backup-tools`"))
+        .with_context(|| format!("{name} is missing: fetch it with `tests/setup/backup-tools`"))
 }
 
 /// Runs restic on a repository in a folder or on an [`S3Server`], and returns its output.

@@ -21,7 +21,7 @@ pub const EXTERNAL_ACCOUNT: (&str, &str) = (
 fn tool(name: &str) -> Result<String> {
     let path = s3::tool(name).ok();
     let path =
-        path.with_context(|| format!("{name} is missing: fetch it with `tests/acme-tools`"))?;
+        path.with_context(|| format!("{name} is missing: fetch it with `tests/setup/acme-tools`"))?;
     Ok(path.display().to_string())
 }
 

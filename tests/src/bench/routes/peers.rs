@@ -120,7 +120,7 @@ impl Peer {
             "nginx" => "/usr/sbin/nginx".into(),
             name => paths::bin_dir()?.with_file_name("peers/bin").join(name),
         };
-        let cure = "run `tests/deps bench` and `tests/proxy-peers`";
+        let cure = "run `tests/setup/deps bench` and `tests/setup/proxy-peers`";
         ensure!(program.exists(), "{} is missing: {cure}", program.display());
         let command = |arguments: &str| -> Result<Command> {
             let mut command = Command::new(&program);

@@ -1,5 +1,6 @@
 //! Benchmarks, long tests, and the servers and clients that end-to-end tests share. All of them run in a [`Lab`].
 
+pub mod agents;
 pub mod bench;
 pub mod blackbox;
 pub mod capture;
@@ -9,10 +10,13 @@ pub mod machines;
 pub mod manual;
 pub mod notes;
 pub mod operate;
+pub mod pebble;
 pub mod requests;
 pub mod s3;
 pub mod scale;
 pub mod server;
+pub mod shell;
 pub mod web;
+pub mod webhook;
 
 pub use cluster_lab::{Builder, Lab, Node, Output, lab, paths, procfs, run, wait, wait_for};

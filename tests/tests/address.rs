@@ -310,7 +310,10 @@ fn nodes_follow_a_new_port_of_their_listen_address() {
     let scenario = || {
         let mut daemons = Vec::new();
         for (number, other) in [(3, 1), (1, 2), (2, 3)] {
-            let (node, other) = (lab.node(number), crate::shell::Shell(lab.node(other)));
+            let (node, other) = (
+                lab.node(number),
+                cluster_tests::shell::Shell(lab.node(other)),
+            );
             node.stop()?;
             let command = node.command(["clusterd", "--listen-addr", "0.0.0.0:2400"])?;
             daemons.push(cluster_tests::server::Server::start(

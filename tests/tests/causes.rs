@@ -1,7 +1,7 @@
 //! A deploy shows why a task isn't ready while it waits, and not only in its verdict.
 
-use crate::shell::in_lab;
 use anyhow::ensure;
+use cluster_tests::shell::in_lab;
 
 /// No task fails within the test's time, so the release gets no verdict.
 const STACK: &str = "

@@ -1,9 +1,9 @@
 //! Runs the commands of docs/guides/chores.md as they are printed. `machines/access.rs` runs its last section.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::notes::{self, COMPOSE_FILE, side};
 use cluster_tests::paths;
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const PAGE: &str = include_str!("../../docs/guides/chores.md");
 

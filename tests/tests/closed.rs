@@ -1,7 +1,7 @@
 //! Connections that a node refuses: to ports with `x-allow`, to closed subnets, and over IPv6 from tasks.
 
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains};
 use cluster_tests::{Lab, paths, wait_for};
 
 fn in_lab(scenario: impl FnOnce([Shell<'_>; 3]) -> Result<()>) {

@@ -156,7 +156,7 @@ fn published_files_deploy_unchanged_on_one_node() {
 
 mod long {
     use super::*;
-    use crate::shell::Shell;
+    use cluster_tests::shell::Shell;
 
     /// Prints the services of `$S`, without the places of relative paths on the nodes, and the count of restarts that these cause.
     const SERVICES: &str = r#"c stack services --format json $S | jq -S 'map(.spec) | sort_by(.name) | map(del(.template.force) | .template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;

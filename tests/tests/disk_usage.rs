@@ -1,7 +1,7 @@
 //! `df`, `volume ls --size`, the finding about a full disk with its cure, and the logs of a removed node.
 
-use crate::shell::{Shell, contains, on_own_disks};
 use anyhow::{Context, Result};
+use cluster_tests::shell::{Shell, contains, on_own_disks};
 
 const STACK: &str = "
 volumes: {data: {}}

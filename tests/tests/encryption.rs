@@ -1,7 +1,7 @@
 //! One setting encrypts all traffic between nodes, and a closed port neither takes the site down nor ends the encryption.
 
-use crate::shell::{Shell, contains};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains};
 use cluster_tests::{Lab, capture::Capture, paths, wait_for};
 
 const STACK: &str = "services:
@@ -56,9 +56,11 @@ fn a_running_site_is_encrypted_and_plain_again_with_the_same_task() -> Result<()
 
         first.prints(OFF, "Traffic between nodes is not encrypted.")?;
         visit(first)?;
-        wait_for("the capture sees the page", crate::shell::LIMIT, || {
-            Ok(capture.take().marked > 0)
-        })?;
+        wait_for(
+            "the capture sees the page",
+            cluster_tests::shell::LIMIT,
+            || Ok(capture.take().marked > 0),
+        )?;
         second.prints_soon("ss -lunH sport = :4790 | wc -l", "0")?;
         ensure!(first.ok("c service ps -q s_web")? == tasks);
         Ok(())

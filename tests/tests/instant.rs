@@ -1,7 +1,7 @@
 //! A backup has one instant of a service's volumes, and the service runs on whatever happens meanwhile.
 
-use crate::shell::{Shell, on_own_disks};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, on_own_disks};
 
 /// The service counts in two volumes in turn. Its policy allows no restart. Files in `/flags` slow it down.
 const STACK: &str = r#"services:

@@ -137,7 +137,7 @@ fn a_reboot_keeps_only_the_disk() -> Result<()> {
 
 #[test]
 fn a_shutdown_stops_containers_in_order_and_an_own_disk_is_kept() {
-    crate::shell::on_own_disks(1, |[first, second]| {
+    cluster_tests::shell::on_own_disks(1, |[first, second]| {
         let device = "stat -c %d /var/lib/clusterd /srv | uniq";
         let (own, other) = (first.ok(device)?, second.ok(device)?);
         ensure!(own != other && own.lines().count() == 1, "{own}; {other}");

@@ -58,7 +58,6 @@ mod scheduled_jobs;
 mod screens;
 mod secrets;
 mod settings;
-mod shell;
 mod small_server;
 mod sources;
 mod stacks;

@@ -1,7 +1,7 @@
 //! The members of a replicated program find each other, and are updated one at a time.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 /// The replicas of `db` are healthy once they reach each other. `one` and `two` are members that are separate services.
 const STACK: &str = r"

@@ -1,9 +1,9 @@
 //! A cluster in the middle of an upgrade from 8d19223, 0.2.0, 0.3.0 or 0.4.0. The first run builds these releases.
 
-use crate::shell::{Shell, in_lab_of};
 use anyhow::Result;
 use api::model::{LEVEL, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4};
 use cluster_tests::machines::files;
+use cluster_tests::shell::{Shell, in_lab_of};
 use cluster_tests::{
     Lab,
     lab::{Programs, links::Cut},

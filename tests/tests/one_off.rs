@@ -1,7 +1,7 @@
 //! One-off commands of a service: `service run SERVICE -- COMMAND`.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const STACK: &str = r#"
 services:

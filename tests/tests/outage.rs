@@ -1,9 +1,9 @@
 //! Tasks keep serving through failed deploys, drains and short outages.
 
-use crate::shell::{LIMIT, Shell, contains, in_lab};
 use anyhow::{Result, ensure};
 use cluster_tests::lab::links::Cut;
 use cluster_tests::requests::{Clients, compose_file, fetch};
+use cluster_tests::shell::{LIMIT, Shell, contains, in_lab};
 use cluster_tests::wait_for;
 
 /// Returns a field of each running task of a service, one per line.

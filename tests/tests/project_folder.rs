@@ -1,7 +1,7 @@
 //! Commands in the folder of a Compose file: its stack, and short names.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::Result;
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const STACK: &str = "
 name: notes

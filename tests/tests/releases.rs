@@ -1,7 +1,7 @@
 //! Bad releases keep no site down, and one command goes back.
 
-use crate::shell::{LIMIT, Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains, in_lab};
 use cluster_tests::wait_for;
 
 /// Returns a stack whose services have the variable `V`. The migration appends it to a file.

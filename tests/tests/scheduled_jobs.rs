@@ -1,7 +1,7 @@
 //! Scheduled jobs, from the file to their logs.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const STACK: &str = r#"
 services:

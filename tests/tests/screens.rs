@@ -1,8 +1,8 @@
 //! Checks the output of commands in a terminal, after successes and failures, and the lines that scripts get in a pipe.
 
-use crate::alerts::webhook::Webhook;
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains};
+use cluster_tests::webhook::Webhook;
 use cluster_tests::{Lab, paths, wait_for};
 
 const STACK: &str = "

@@ -1,8 +1,8 @@
 //! Stacks that follow a Git repository, with real `git` over sshd and `git http-backend`.
 
-use crate::alerts::webhook::{Webhook, summary};
-use crate::shell::{IDLE, LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{IDLE, LIMIT, Shell, contains};
+use cluster_tests::webhook::{Webhook, summary};
 use cluster_tests::{Lab, git::Repository, paths, server::Server, wait_for, web::Client};
 
 const SITE: &str = "echo 'FROM busybox:1

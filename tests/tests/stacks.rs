@@ -1,7 +1,7 @@
 //! Plans and logs of a stack.
 
-use crate::shell::{contains, in_lab};
 use anyhow::ensure;
+use cluster_tests::shell::{contains, in_lab};
 
 /// Returns a stack whose services print their names and the release.
 fn stack(services: &[&str], release: u32) -> String {

@@ -1,7 +1,7 @@
 //! An update waits neither for each node's copy of its image, nor for the disk.
 
-use crate::shell::{Shell, in_lab};
 use anyhow::ensure;
+use cluster_tests::shell::{Shell, in_lab};
 use cluster_tests::wait_for;
 use std::time::Duration;
 

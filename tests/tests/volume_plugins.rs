@@ -1,8 +1,8 @@
 //! Volumes of a real plugin: `rclone serve docker`, with a folder that all nodes see as its remote.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
 use cluster_tests::paths;
+use cluster_tests::shell::{Shell, contains, in_lab};
 use std::fs;
 use std::path::Path;
 

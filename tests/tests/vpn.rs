@@ -1,7 +1,7 @@
 //! A cluster inside the user's WireGuard network, in which two nodes accept no connection and the third relays.
 
-use crate::shell::{LIMIT, Shell};
 use anyhow::Result;
+use cluster_tests::shell::{LIMIT, Shell};
 use cluster_tests::{Lab, paths, server::Server, wait_for};
 
 fn connect(lab: &Lab) -> Result<Vec<Server>> {

@@ -5,7 +5,8 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 use anyhow::{Context, Result};
 use api::model::JoinToken;
 use clap::Parser;
-use cluster_tests::scale::{agents, tasks};
+use cluster_tests::agents;
+use cluster_tests::scale::tasks;
 
 /// Measure the limits of one manager. Prints JSON lines
 #[derive(Parser)]

@@ -29,7 +29,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::scale::agents;
+use crate::agents;
 
 /// Hostname of the watcher.
 pub const NAME: &str = "watcher";

@@ -1,7 +1,6 @@
 //! Measures the limits of one manager. Runs in a separate process, whose memory use is then only that of the measured
 //! code.
 
-pub mod agents;
 pub mod tasks;
 
 use std::{net::Ipv4Addr, path::Path, sync::Arc};

@@ -1,12 +1,10 @@
 //! Alerts reach a webhook of the test: once when a finding has lasted, and once when it has ended.
 
-pub mod webhook;
-
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains};
+use cluster_tests::webhook::{self, SECRET, Webhook};
 use cluster_tests::{Lab, paths, wait_for, web};
 use std::fs;
-use webhook::{SECRET, Webhook};
 
 fn in_lab(nodes: usize, managers: usize, scenario: fn(&Lab, &Webhook) -> Result<()>) {
     let lab = Lab::builder().nodes(nodes).managers(managers).up();

@@ -1,9 +1,9 @@
 //! Zones at a real BIND: certificates by DNS-01, and records that follow the nodes.
 
-use super::pebble::{EXTERNAL_ACCOUNT, Pebble};
 use super::{DAYS_90_S, clients, deploy};
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
+use cluster_tests::pebble::{EXTERNAL_ACCOUNT, Pebble};
+use cluster_tests::shell::{LIMIT, Shell, contains};
 use cluster_tests::{Lab, paths, server::Server, wait_for};
 use std::net::Ipv4Addr;
 use std::time::Instant;

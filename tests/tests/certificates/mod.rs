@@ -2,13 +2,12 @@
 
 mod dns;
 mod long;
-mod pebble;
 
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::pebble::Pebble;
+use cluster_tests::shell::{LIMIT, Shell, contains};
 use cluster_tests::web::Client;
 use cluster_tests::{Lab, paths, wait_for};
-use pebble::Pebble;
 use serde_json::Value;
 
 const SHOP: &str = "shop.example.com";

@@ -1,8 +1,8 @@
 //! Drives a headless Chromium through its DevTools pipe.
 
 use super::Process;
-use crate::shell::LIMIT;
 use anyhow::{Context, Result, bail, ensure};
+use cluster_tests::shell::LIMIT;
 use cluster_tests::{Node, wait_for};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};

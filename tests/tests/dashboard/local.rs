@@ -2,8 +2,8 @@
 
 use super::browser::Browser;
 use super::{Process, in_lab};
-use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains};
 use cluster_tests::{Lab, lab::links::Cut, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -11,7 +11,7 @@ use anyhow::Result;
 use cluster_tests::{Lab, paths};
 use std::process::Child;
 
-use crate::shell::Shell;
+use cluster_tests::shell::Shell;
 
 /// A process that is killed on drop.
 struct Process(Child);

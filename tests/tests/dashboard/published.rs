@@ -2,8 +2,8 @@
 
 use super::browser::Browser;
 use super::in_lab;
-use crate::shell::Shell;
 use anyhow::{Result, ensure};
+use cluster_tests::shell::Shell;
 use serde_json::json;
 
 const PASSWORD: &str = "a long password of the test";
@@ -112,7 +112,7 @@ fn a_login_has_the_rights_of_its_user_until_the_user_is_removed() {
 
 #[test]
 fn a_second_factor_takes_each_code_once_and_can_be_replaced() {
-    crate::shell::in_lab(1, |[node]| {
+    cluster_tests::shell::in_lab(1, |[node]| {
         node.ok(&format!("c cluster update --dashboard https://dash.test; echo '{PASSWORD}' | c user add ann --role admin --password-stdin"))?;
         let log_in = |password: &str, code: &str| {
             format!(

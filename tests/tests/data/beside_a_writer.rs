@@ -1,6 +1,6 @@
 //! A failed release returns unless it has written to its volume, whatever an unchanged service writes there.
 
-use crate::shell::in_lab;
+use cluster_tests::shell::in_lab;
 
 fn stack(command: &str) -> String {
     format!(

@@ -85,7 +85,7 @@ fn standbys_backups_and_moves_have_the_last_store() {
 
 mod long {
     use super::*;
-    use crate::shell::{LIMIT, in_lab_of};
+    use cluster_tests::shell::{LIMIT, in_lab_of};
     use cluster_tests::{Lab, lab::Programs, machines::files, wait_for};
 
     #[test]

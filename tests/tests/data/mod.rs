@@ -11,4 +11,4 @@ mod mapped;
 mod moving;
 mod standby;
 
-use crate::shell::{LIMIT, Shell, contains, on_own_disks};
+use cluster_tests::shell::{LIMIT, Shell, contains, on_own_disks};

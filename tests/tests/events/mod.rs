@@ -1,7 +1,7 @@
 //! Events name their actor, count a crash loop, and outlast restarts.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const FILE: &str = "/var/lib/clusterd/raft/events";
 

@@ -1,8 +1,8 @@
 //! `status`, its exit code and `doctor` follow the problems of services and nodes.
 
-use crate::shell::{LIMIT, Shell, contains, in_lab};
 use anyhow::{Result, ensure};
 use api::model::{Finding, FindingKind as Kind, Severity, SubjectKind};
+use cluster_tests::shell::{LIMIT, Shell, contains, in_lab};
 use cluster_tests::wait_for;
 use serde::Deserialize;
 use std::collections::BTreeSet;

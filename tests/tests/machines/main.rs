@@ -11,13 +11,3 @@ mod reader;
 mod second_week;
 mod shared;
 mod upgrade;
-
-#[expect(dead_code, reason = "shared with the end-to-end tests")]
-#[path = "../certificates/pebble.rs"]
-mod pebble;
-#[expect(dead_code, reason = "shared with the end-to-end tests")]
-#[path = "../shell.rs"]
-mod shell;
-#[expect(dead_code, reason = "shared with the end-to-end tests")]
-#[path = "../alerts/webhook.rs"]
-mod webhook;

@@ -1,14 +1,14 @@
 //! A reader of docs/guides/production.md, who types its commands at a terminal, with the lab's addresses, names and keys.
 
-use crate::pebble::Pebble;
 use crate::shared::{LIMIT, same, write};
-use crate::shell::Shell;
-use crate::webhook::Webhook;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::machines::{Client, Machines};
 use cluster_tests::notes::{self, COMPOSE_FILE, side};
+use cluster_tests::pebble::Pebble;
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
+use cluster_tests::shell::Shell;
 use cluster_tests::wait_for;
+use cluster_tests::webhook::Webhook;
 
 const PAGE: &str = include_str!("../../../docs/guides/production.md");
 const HOST: &str = "notes.example.com";

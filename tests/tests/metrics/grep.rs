@@ -63,7 +63,7 @@ fn follow(manager: Shell<'_>, worker: Shell<'_>, word: &str) -> Result<()> {
         .stdout(File::create(file.path())?)
         .spawn()?;
     let has = |lines: String| {
-        cluster_tests::wait_for(&lines, crate::shell::LIMIT, || {
+        cluster_tests::wait_for(&lines, cluster_tests::shell::LIMIT, || {
             let printed = std::fs::read_to_string(file.path())?;
             ensure!(printed == lines, "it has {printed:?}");
             Ok(true)

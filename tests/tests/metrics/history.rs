@@ -1,10 +1,10 @@
 //! The history of nodes and services, as the dashboard reads it.
 
 use super::*;
-use crate::shell::LIMIT;
 use anyhow::ensure;
 use api::proto::{History, HistoryPoint, HistoryRequest};
 use cluster_tests::blackbox::calls::control;
+use cluster_tests::shell::LIMIT;
 use cluster_tests::wait_for;
 
 /// Each task holds 8 MB, and fetches 100 kB from the service again and again.

@@ -5,8 +5,8 @@ mod history;
 mod port;
 mod prometheus;
 
-use crate::shell::{Shell, contains};
 use anyhow::{Context, Result};
+use cluster_tests::shell::{Shell, contains};
 use cluster_tests::{Builder, Lab, paths};
 
 const PORT: u16 = 9324;

@@ -1,8 +1,8 @@
 //! A real Prometheus scrapes a lab, and evaluates the rules and the queries of the files in `docs/`.
 
 use super::*;
-use crate::shell::LIMIT;
 use anyhow::ensure;
+use cluster_tests::shell::LIMIT;
 use cluster_tests::wait_for;
 use serde::Deserialize;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Records a backup and a manager's store, which the tests of the crates `manager` and `raft-store` read.
 
-use crate::alerts::webhook::Webhook;
 use anyhow::Result;
+use cluster_tests::webhook::Webhook;
 use cluster_tests::{Lab, git::Repository, paths, wait_for};
 use std::fs;
 use std::path::Path;

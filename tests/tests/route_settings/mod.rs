@@ -1,7 +1,7 @@
 //! Routes as users set them: refusals, later deploys, other clients, and the cluster's settings.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const STACK: &str = r#"
 services:

@@ -4,8 +4,8 @@ use super::{
     SHOP, WebSocket, clients, deploy, each_post_arrived_once, next_proxy, no_proxy,
     without_a_failure,
 };
-use crate::shell::{LIMIT, Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, contains, in_lab};
 use cluster_tests::wait_for;
 use cluster_tests::web::{self, Client, Load};
 use std::process::Stdio;

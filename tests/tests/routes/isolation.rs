@@ -1,8 +1,8 @@
 //! Checks that the proxy gives no access to keys, to the node or to other networks.
 
 use super::next_proxy;
-use crate::shell::{Shell, contains};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::shell::{Shell, contains};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 

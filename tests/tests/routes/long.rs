@@ -3,8 +3,8 @@
 use super::{
     SHOP, clients, deploy, each_post_arrived_once, next_proxy, no_proxy, without_a_failure,
 };
-use crate::shell::{LIMIT, Shell, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{LIMIT, Shell, in_lab};
 use cluster_tests::{Lab, bench::net::open_on, lab::Programs, machines::files, paths, wait_for};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType};
 use std::os::fd::AsRawFd;

@@ -7,9 +7,9 @@ mod readiness;
 mod serving;
 mod stats;
 
-use crate::shell::{LIMIT, Shell};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::procfs::ProcessId;
+use cluster_tests::shell::{LIMIT, Shell};
 use cluster_tests::web::{self, Client, Load, Stream};
 use cluster_tests::{bench::net::open_on, wait_for};
 use std::io::Write;

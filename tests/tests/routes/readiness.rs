@@ -1,6 +1,6 @@
 //! A task is ready only once it serves its route.
 
-use crate::shell::in_lab;
+use cluster_tests::shell::in_lab;
 
 fn site(address: &str, option: &str) -> String {
     format!(

@@ -1,8 +1,8 @@
 //! A stack's routes on three nodes, from the first deploy to its removal.
 
 use super::{SHOP, WebSocket, clients, deploy, isolation, no_proxy};
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Context, Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 use cluster_tests::web::Client;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! `route stats`, the filters of `route logs`, and the findings about load.
 
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab};
 use cluster_tests::web::Client;
 
 /// `/cgi-bin/page` takes the seconds in `/tmp/delay`, `/cgi-bin/error` fails, and `/cgi-bin/stream` begins at once and lasts.

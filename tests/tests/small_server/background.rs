@@ -1,9 +1,9 @@
 //! Builds and backups yield CPU time, memory and disk space.
 
 use super::{fill_bin, write_dockerfile};
-use crate::shell::{Shell, in_lab, on_own_disks};
 use crate::volume_backups::create;
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, in_lab, on_own_disks};
 
 const FREE_MB: &str = "df -B1MB --output=avail /srv | tail -1";
 

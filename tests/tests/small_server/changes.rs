@@ -1,9 +1,9 @@
 //! The server loses power, gets another name, and has data in a folder.
 
 use super::{mount_disk, write_dockerfile};
-use crate::shell::{contains, in_lab, on_own_disks};
 use crate::volume_backups::{create, cure};
 use anyhow::{Context, ensure};
+use cluster_tests::shell::{contains, in_lab, on_own_disks};
 
 #[test]
 fn the_first_files_of_a_volume_are_on_disk_before_its_container_starts() {

@@ -2,10 +2,10 @@
 
 use super::memory_limit::MemoryLimit;
 use super::{fill_bin, mount_disk, write_dockerfile};
-use crate::shell::Shell;
 use crate::volume_backups::{create_offsite, tasks};
 use anyhow::{Result, ensure};
 use cluster_tests::s3::S3Server;
+use cluster_tests::shell::Shell;
 use cluster_tests::{Lab, notes, paths};
 
 const MEMORY_BYTES: u64 = 1_000_000_000;

@@ -1,8 +1,8 @@
 //! Gives a node less memory than the machine has.
 
-use crate::shell::Shell;
 use anyhow::{Context, Result};
 use cluster_tests::lab::down::remove_cgroup;
+use cluster_tests::shell::Shell;
 use std::fs;
 use std::path::{Path, PathBuf};
 

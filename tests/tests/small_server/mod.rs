@@ -5,8 +5,8 @@ mod changes;
 mod long;
 mod memory_limit;
 
-use crate::shell::Shell;
 use anyhow::Result;
+use cluster_tests::shell::Shell;
 
 /// Mounts a new file system at a path. Its image is the file `/srv/disk`.
 fn mount_disk(node: Shell<'_>, megabytes: u64, path: &str) -> Result<()> {

@@ -1,8 +1,8 @@
 //! The first backup of a policy, and the choice among the snapshots of a volume.
 
 use super::create;
-use crate::shell::{Shell, contains, on_own_disks};
 use anyhow::Result;
+use cluster_tests::shell::{Shell, contains, on_own_disks};
 
 fn file(settings: &str) -> String {
     format!(

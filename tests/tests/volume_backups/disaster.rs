@@ -1,9 +1,9 @@
 //! All machines are gone. The commands of docs/guides/backup-restore.md bring the cluster back on new ones.
 
 use super::{PASSPHRASE, create, create_offsite};
-use crate::shell::{Shell, contains};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
+use cluster_tests::shell::{Shell, contains};
 use cluster_tests::{Lab, paths};
 
 /// `db` has a secret, a project file and two volumes. `queue` needs a labelled node, `agent` is global, and the volume of

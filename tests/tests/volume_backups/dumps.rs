@@ -1,9 +1,9 @@
 //! `dump` in `x-backup`.
 
 use super::create;
-use crate::shell::{Shell, on_own_disks};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::paths;
+use cluster_tests::shell::{Shell, on_own_disks};
 
 fn volumes(dump: &str) -> String {
     format!(

@@ -1,8 +1,8 @@
 //! Schedules and restores with a repository in the folder of another node.
 
 use super::{create, tasks};
-use crate::shell::{contains, on_own_disks};
 use anyhow::ensure;
+use cluster_tests::shell::{contains, on_own_disks};
 
 fn stack(backup: &str) -> String {
     format!(

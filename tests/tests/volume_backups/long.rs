@@ -1,9 +1,9 @@
 //! Backups and restores under faults, and the less common ways to use them.
 
 use super::{PASSPHRASE, create, create_offsite, tasks};
-use crate::shell::{Shell, contains, on_own_disks};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::s3::S3Server;
+use cluster_tests::shell::{Shell, contains, on_own_disks};
 use cluster_tests::{Lab, paths};
 
 /// The stop takes two seconds, so that a fault can hit it.

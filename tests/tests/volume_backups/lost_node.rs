@@ -1,9 +1,9 @@
 //! WordPress's database is backed up while a client writes, its node is destroyed, and another node continues.
 
 use super::{PASSPHRASE, create_offsite};
-use crate::shell::{Shell, contains};
 use anyhow::{Result, ensure};
 use cluster_tests::s3::{S3Server, SECRET_KEY};
+use cluster_tests::shell::{Shell, contains};
 use cluster_tests::{Lab, paths};
 
 /// The database of `vagrant/examples/wordpress.yml`.

@@ -12,9 +12,9 @@ mod releases;
 mod room;
 mod second_day;
 
-use crate::shell::{Shell, contains};
 use anyhow::Result;
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
+use cluster_tests::shell::{Shell, contains};
 
 const PASSPHRASE: &str = "correct horse battery";
 

@@ -1,8 +1,8 @@
 //! Bad releases of a service with data.
 
 use super::create;
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::Result;
+use cluster_tests::shell::{Shell, contains, in_lab};
 use cluster_tests::web::{Client, Load};
 use std::time::Duration;
 

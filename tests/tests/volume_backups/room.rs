@@ -1,8 +1,8 @@
 //! Backups, restores and moves on disks that lack room.
 
 use super::create;
-use crate::shell::{Shell, on_own_disks};
 use anyhow::Result;
+use cluster_tests::shell::{Shell, on_own_disks};
 
 const VOLUMES: &str = "/var/lib/clusterd/volumes";
 const SUM: &str = "c exec s_db sh -c 'cat /data/* | sha256sum'";

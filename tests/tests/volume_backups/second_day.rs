@@ -1,8 +1,8 @@
 //! Backups after files have vanished, from the volume or from the repository, and the way back from a restore.
 
 use super::{create, cure};
-use crate::shell::{contains, on_own_disks};
 use anyhow::ensure;
+use cluster_tests::shell::{contains, on_own_disks};
 
 const DATA: &str = "/var/lib/clusterd/volumes/s_data/_data";
 

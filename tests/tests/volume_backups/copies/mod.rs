@@ -4,8 +4,8 @@ mod rehearsals;
 
 use super::point_in_time::Database;
 use super::{create, tasks};
-use crate::shell::{Shell, contains, in_lab, on_own_disks};
 use anyhow::{Result, ensure};
+use cluster_tests::shell::{Shell, contains, in_lab, on_own_disks};
 
 const SITE: &str = "services:
   web:

@@ -1,10 +1,10 @@
 //! `rehearse`, `check` and `load` in `x-backup`.
 
 use super::{create, nothing_left, tasks};
-use crate::shell::{Shell, in_lab};
 use crate::volume_backups::cure;
 use anyhow::{Result, ensure};
 use cluster_tests::paths;
+use cluster_tests::shell::{Shell, in_lab};
 
 const BACKUP: &str = "to: offsite, schedule: '0 3 29 2 *', rehearse: '0 4 29 2 *'";
 

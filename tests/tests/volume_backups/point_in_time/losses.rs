@@ -1,11 +1,11 @@
 //! The archive through restarts and moves, and after the loss of machines.
 
 use super::{Database, file};
-use crate::shell::{Shell, contains};
 use crate::volume_backups::{create_offsite, cure};
 use anyhow::{Result, ensure};
 use cluster_tests::Lab;
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
+use cluster_tests::shell::{Shell, contains};
 
 /// Runs a scenario with a bucket, a manager, and the database on a worker.
 fn with_bucket(file: &str, scenario: fn(Database<'_>, [Shell<'_>; 2], &S3Server) -> Result<()>) {

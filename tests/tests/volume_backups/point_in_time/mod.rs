@@ -4,9 +4,9 @@ mod losses;
 mod repository;
 
 use super::{create, tasks};
-use crate::shell::{Shell, contains, in_lab};
 use anyhow::{Result, ensure};
 use cluster_tests::paths;
+use cluster_tests::shell::{Shell, contains, in_lab};
 
 const DB: &str = "db: {image: 'postgres:15', environment: {POSTGRES_USER: app, POSTGRES_PASSWORD: lab, POSTGRES_INITDB_ARGS: -N}, \
     volumes: ['db:/var/lib/postgresql/data']}";

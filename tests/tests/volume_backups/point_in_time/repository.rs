@@ -1,9 +1,9 @@
 //! The archive's files: their damage, their absence, their expiry, and their use without clusterd.
 
 use super::{Database, SLOTS, file};
-use crate::shell::{contains, in_lab};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::s3;
+use cluster_tests::shell::{contains, in_lab};
 
 /// Lets `harm` change the `$piece` with the second of three rows.
 fn refuses_after(harm: &str) {

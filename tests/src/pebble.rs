@@ -1,8 +1,8 @@
 //! The lab's CA and DNS server: pebble and pebble-challtestsrv, on the lab's neighbour.
 
 use crate::shell::{LIMIT, Shell};
+use crate::{Lab, s3, server::Server, wait_for};
 use anyhow::{Context, Result};
-use cluster_tests::{Lab, s3, server::Server, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

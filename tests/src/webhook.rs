@@ -1,8 +1,8 @@
 //! A webhook on the machine's address in a lab. The first part of a request's path chooses the response.
 
 use crate::shell::LIMIT;
+use crate::{Lab, wait_for};
 use anyhow::{Context, Result};
-use cluster_tests::{Lab, wait_for};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

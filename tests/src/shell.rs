@@ -1,7 +1,7 @@
 //! Shell scripts on the nodes of a lab.
 
+use crate::{Builder, Lab, Node, paths, wait_for};
 use anyhow::{Result, ensure};
-use cluster_tests::{Builder, Lab, Node, paths, wait_for};
 use std::time::Duration;
 
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -14,7 +14,7 @@ pub const IDLE: &str =
 pub struct Shell<'a>(pub Node<'a>);
 
 impl Shell<'_> {
-    pub fn run(self, script: &str) -> Result<cluster_tests::Output> {
+    pub fn run(self, script: &str) -> Result<crate::Output> {
         let mut output = self.0.run([
             "sh",
             "-ec",

@@ -8,6 +8,7 @@ pub mod failovers;
 pub mod git;
 pub mod machines;
 pub mod manual;
+pub mod mistakes;
 pub mod notes;
 pub mod operate;
 pub mod pebble;
@@ -16,6 +17,7 @@ pub mod s3;
 pub mod scale;
 pub mod server;
 pub mod shell;
+pub mod sockets;
 pub mod web;
 pub mod webhook;
 

@@ -46,7 +46,7 @@ fn a_pipe_gets_each_reason_and_the_last_output_once() {
 #[ignore = "long: make test-long"]
 fn each_of_ten_mistakes_is_named() {
     let programs = cluster_tests::paths::bin_dir().expect("the programs");
-    let named = cluster_tests::bench::mistakes::measure(&programs).expect("each cause");
+    let named = cluster_tests::mistakes::make_all(&programs).expect("each cause");
     assert_eq!(named.len(), 10);
 }
 

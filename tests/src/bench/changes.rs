@@ -22,9 +22,9 @@ use serde_json::{Map, json};
 use super::{
     IMAGE,
     figure::{Figure, p99},
-    net::open_on,
     ports::deploy,
 };
+use crate::sockets::open_on;
 use crate::{Lab, Node, paths, run};
 
 const NODES: usize = 50;

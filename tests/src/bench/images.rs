@@ -11,7 +11,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 
 use super::docker::{Docker, repeat_ms, seconds};
-use super::{IMAGE, System, figure::Figure, net::open_on};
+use super::{IMAGE, System, figure::Figure};
+use crate::sockets::open_on;
 use crate::{Lab, paths};
 
 const REPEATS: usize = 3;

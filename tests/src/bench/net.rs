@@ -10,10 +10,9 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use nix::sched::{CloneFlags, setns};
-use overlay::linux::Ns;
 use serde_json::Value;
 
-use crate::{Lab, Node, run, wait_for};
+use crate::{Lab, run, wait_for};
 
 /// Duration of one measurement, in seconds.
 const SECONDS: u32 = 3;
@@ -31,15 +30,6 @@ pub fn in_network_of(command: &mut Command, pid: i32) -> Result<&mut Command> {
         });
     }
     Ok(command)
-}
-
-/// Opens a socket in a node's network namespace.
-pub fn open_on<T: Send>(
-    node: Node<'_>,
-    open: impl FnOnce() -> std::io::Result<T> + Send,
-) -> Result<T> {
-    let namespace = Ns::open(format!("/proc/{}/ns/net", node.holder_pid()?).as_ref())?;
-    Ok(namespace.run(|| Ok(open()))??)
 }
 
 /// Returns the throughput in Gbit/s, at the receiver, of one TCP stream from the client's network namespace to an

@@ -5,7 +5,7 @@ use super::{
 };
 use anyhow::{Result, ensure};
 use cluster_tests::shell::{LIMIT, Shell, in_lab};
-use cluster_tests::{Lab, bench::net::open_on, lab::Programs, machines::files, paths, wait_for};
+use cluster_tests::{Lab, lab::Programs, machines::files, paths, sockets::open_on, wait_for};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType};
 use std::os::fd::AsRawFd;
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::procfs::ProcessId;
 use cluster_tests::shell::{LIMIT, Shell};
 use cluster_tests::web::{self, Client, Load, Stream};
-use cluster_tests::{bench::net::open_on, wait_for};
+use cluster_tests::{sockets::open_on, wait_for};
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 use std::time::Duration;

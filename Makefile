@@ -67,6 +67,7 @@ test-long: ## Run the lab tests that take minutes each: faults during moves, ear
 	@tests/setup/backup-tools
 	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
+	$(if $(FILTER),,$(CARGO) test -p cluster-bench --lib)
 
 test-vm: ## Test containers, limits, networks and a cluster in guests with Debian's newest kernel (root); FILTER=regex chooses
 	@tests/setup/deps test-vm
@@ -172,7 +173,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/setup/backup-tools
 	@tests/images/build
 	@tests/images/build-postgres 17
-	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
+	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-bench $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(if $(EARLIER),--earlier $(EARLIER)) $(ROWS)
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings, licences and advisories

@@ -1,7 +1,6 @@
-//! Benchmarks, long tests, and the servers and clients that end-to-end tests share. All of them run in a [`Lab`].
+//! Long tests, and the helpers, servers and clients that lab tests and benchmarks share. All of them run in a [`Lab`].
 
 pub mod agents;
-pub mod bench;
 pub mod blackbox;
 pub mod capture;
 pub mod failovers;
@@ -14,7 +13,6 @@ pub mod operate;
 pub mod pebble;
 pub mod requests;
 pub mod s3;
-pub mod scale;
 pub mod server;
 pub mod shell;
 pub mod sockets;

@@ -1,0 +1,76 @@
+//! Row `buildx`: builds on node1 through the same buildx. dockerd serves them with BuildKit.
+
+use std::{fs, os::unix::fs::symlink, path::Path, process::Command, time::Duration};
+
+use anyhow::Result;
+
+use super::docker::repeat_ms;
+use super::{IMAGE, System, figure::Figure, images};
+use cluster_tests::{paths, run};
+
+const LIMIT: Duration = Duration::from_secs(600);
+const REPEATS: usize = 7;
+/// The large context has 500 MB in 20,000 files.
+const FOLDERS: usize = 200;
+const FILES_PER_FOLDER: usize = 100;
+const FILE_BYTES: usize = 25_000;
+
+/// Measures one system, and passes each figure to `found`.
+pub fn measure(
+    system: &dyn System,
+    mut found: impl FnMut(Option<Figure>) -> Result<()>,
+) -> Result<()> {
+    let folder = tempfile::tempdir_in(system.lab().record().dir()?)?;
+    let [config, small, large] = ["config", "small", "large"].map(|name| folder.path().join(name));
+    for dir in [&config, &small, &large] {
+        fs::create_dir(dir)?;
+    }
+    symlink(paths::docker_plugins()?, config.join("cli-plugins"))?;
+    let host = format!("unix://{}", system.docker_socket(1)?.display());
+    let build = |context: &Path, cache: &str| {
+        let mut command = Command::new("docker");
+        command
+            .args(["buildx", "build", cache, "-t", "built"])
+            .arg(context)
+            .env("DOCKER_HOST", &host)
+            .env("DOCKER_CONFIG", &config);
+        run::with_timeout(&mut command, b"", LIMIT)?.checked()
+    };
+    let mut report = |row, runs, context: &Path, cache| {
+        let times = repeat_ms(runs, || build(context, cache))?;
+        found(Figure::of(row, system.name(), "ms", &times))
+    };
+    images::write_context(&small)?;
+    // The first step creates the default network.
+    build(&small, "--no-cache=true")?;
+    report("buildx-ten-steps", REPEATS, &small, "--no-cache=true")?;
+    report(
+        "buildx-ten-steps-cached",
+        REPEATS,
+        &small,
+        "--no-cache=false",
+    )?;
+    write_large_context(&large)?;
+    report("buildx-500mb-first", 1, &large, "--no-cache=false")?;
+    nix::unistd::syncfs(fs::File::open(&large)?)?;
+    report("buildx-500mb-cached", REPEATS, &large, "--no-cache=false")
+}
+
+fn write_large_context(root: &Path) -> Result<()> {
+    fs::write(
+        root.join("Dockerfile"),
+        format!("FROM {IMAGE}\nCOPY . /app\n"),
+    )?;
+    for folder in 0..FOLDERS {
+        let dir = root.join(folder.to_string());
+        fs::create_dir(&dir)?;
+        for file in 0..FILES_PER_FOLDER {
+            let line = format!("{folder:4} {file:4}\n");
+            fs::write(
+                dir.join(file.to_string()),
+                line.repeat(FILE_BYTES / line.len()),
+            )?;
+        }
+    }
+    Ok(())
+}

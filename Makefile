@@ -183,7 +183,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deny tests/setup/deps tests/setup/newest-docker tests/setup/proxy-peers tests/setup/docker-plugins tests/setup/backup-tools tests/setup/acme-tools tests/setup/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
-	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
+	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/guides/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	tests/deny

@@ -6,9 +6,13 @@ mod bin;
 mod binds;
 mod edits;
 mod faults;
+mod instant;
 mod keeping;
 mod mapped;
 mod moving;
 mod standby;
+pub mod volume_backups;
+mod volume_plugins;
+mod volumes;
 
 use cluster_tests::shell::{LIMIT, Shell, contains, on_own_disks};

@@ -5,7 +5,7 @@ use cluster_tests::notes::{self, COMPOSE_FILE, side};
 use cluster_tests::paths;
 use cluster_tests::shell::{Shell, contains, in_lab};
 
-const PAGE: &str = include_str!("../../docs/guides/chores.md");
+const PAGE: &str = include_str!("../../../docs/guides/chores.md");
 
 /// One section of the guide, and the node on which its commands run.
 struct Chore<'a> {

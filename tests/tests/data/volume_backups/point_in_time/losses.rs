@@ -1,7 +1,7 @@
 //! The archive through restarts and moves, and after the loss of machines.
 
 use super::{Database, file};
-use crate::volume_backups::{create_offsite, cure};
+use crate::data::volume_backups::{create_offsite, cure};
 use anyhow::{Result, ensure};
 use cluster_tests::Lab;
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
@@ -62,7 +62,7 @@ fn the_last_commits_outlive_their_node_and_then_the_cluster() {
             db.insert_archived(2)?;
             manager.0.replace_disk()?;
             worker.0.reboot()?;
-            crate::volume_backups::create(worker)?;
+            crate::data::volume_backups::create(worker)?;
             let (keys, location) = (
                 format!("AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}"),
                 server.location("shop"),

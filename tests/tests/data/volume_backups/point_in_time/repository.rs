@@ -120,7 +120,7 @@ fn the_guide_recovers_with_restic_and_postgresql_alone() {
         let time = db.insert(1)?.replace('Z', "+00");
         db.sql("drop table t")?;
         node.ok("c volume backup s_db; c stack rm s")?;
-        let blocks = include_str!("../../../../docs/guides/point-in-time.md")
+        let blocks = include_str!("../../../../../docs/guides/point-in-time.md")
             .split("```sh\n")
             .skip(1);
         let script = String::from_iter(blocks.filter_map(|block| block.split("```").next()));

@@ -1,7 +1,7 @@
 //! `rehearse`, `check` and `load` in `x-backup`.
 
 use super::{create, nothing_left, tasks};
-use crate::volume_backups::cure;
+use crate::data::volume_backups::cure;
 use anyhow::{Result, ensure};
 use cluster_tests::paths;
 use cluster_tests::shell::{Shell, in_lab};

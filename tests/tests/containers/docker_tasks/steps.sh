@@ -1,6 +1,6 @@
 # Steps of the tests in mod.rs. The arguments name the functions to run.
 HERE=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/tests/remote/checks.sh
+# shellcheck source=tests/tests/containers/remote/checks.sh
 . "$HERE/../remote/checks.sh"
 grep -q '^cluster-lab:[^ ]* /run ' /proc/self/mounts || die 'these steps change mounts: run them only in a node of a lab'
 cd /srv

@@ -51,7 +51,7 @@ fn join(manager: Shell<'_>, worker: Shell<'_>) -> Result<()> {
 
 /// Returns the first command of the manual that begins with `start`.
 fn documented(start: &str) -> Result<&'static str> {
-    let lines = include_str!("../../../docs/guides/backup-restore.md").lines();
+    let lines = include_str!("../../../../docs/guides/backup-restore.md").lines();
     let mut commands = lines.filter_map(|line| line.strip_prefix("    "));
     (commands.find(|command| command.starts_with(start))).with_context(|| start.to_owned())
 }

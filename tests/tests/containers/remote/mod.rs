@@ -7,7 +7,7 @@ use cluster_tests::{Lab, Node, paths, run};
 use std::path::Path;
 use std::time::Duration;
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/remote");
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/containers/remote");
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs bash on a node, with the functions of `checks.sh`. `dir` is the working and the home folder.

@@ -1,7 +1,7 @@
 //! Builds and backups yield CPU time, memory and disk space.
 
 use super::{fill_bin, write_dockerfile};
-use crate::volume_backups::create;
+use crate::data::volume_backups::create;
 use anyhow::{Result, ensure};
 use cluster_tests::shell::{Shell, in_lab, on_own_disks};
 

@@ -69,7 +69,7 @@ impl Decoder for Raw {
 
 /// Returns the names of the calls of the service `Control`.
 fn methods() -> Vec<&'static str> {
-    let proto = include_str!("../../../api/proto/clusterd/v1/control.proto");
+    let proto = include_str!("../../../../api/proto/clusterd/v1/control.proto");
     let service = proto.split("service Control {").nth(1).unwrap_or_default();
     let lines = service.lines().take_while(|line| *line != "}");
     let calls = lines.filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('));

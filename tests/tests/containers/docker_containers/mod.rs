@@ -8,7 +8,10 @@ use cluster_tests::{Lab, Node, paths, run, wait_for};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(200);
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker_containers");
+const FOLDER: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/containers/docker_containers"
+);
 
 fn shell(node: &Node<'_>, script: &str) -> Result<run::Output> {
     let mut command = node.command(["bash", "-ec", script])?;

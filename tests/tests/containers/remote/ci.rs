@@ -1,6 +1,6 @@
 //! Turns the pipelines of docs/guides/ci.md into shell scripts.
 
-const PAGE: &str = include_str!("../../../docs/guides/ci.md");
+const PAGE: &str = include_str!("../../../../docs/guides/ci.md");
 
 /// Returns the variables and commands of GitLab's pipeline and of GitHub's workflow.
 pub fn scripts() -> [String; 2] {

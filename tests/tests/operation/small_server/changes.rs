@@ -1,7 +1,7 @@
 //! The server loses power, gets another name, and has data in a folder.
 
 use super::{mount_disk, write_dockerfile};
-use crate::volume_backups::{create, cure};
+use crate::data::volume_backups::{create, cure};
 use anyhow::{Context, ensure};
 use cluster_tests::shell::{contains, in_lab, on_own_disks};
 

@@ -353,7 +353,8 @@ mod long {
 #[ignore = "long: make test-long"]
 fn the_page_of_a_volume_restores_a_second() {
     in_lab(1, 1, |lab| {
-        let db = crate::volume_backups::point_in_time::Database::with_folder(Shell(lab.node(1)))?;
+        let db =
+            crate::data::volume_backups::point_in_time::Database::with_folder(Shell(lab.node(1)))?;
         let time = db.insert(1)?;
         db.sql("drop table t")?;
         let (_process, _, mut browser) = open(lab)?;

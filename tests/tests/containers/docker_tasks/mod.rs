@@ -4,7 +4,7 @@ use anyhow::Result;
 use cluster_tests::{Lab, Node, paths, run};
 use std::time::Duration;
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker_tasks");
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/containers/docker_tasks");
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs functions of `steps.sh` on a node, one after the other.

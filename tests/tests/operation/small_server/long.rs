@@ -2,7 +2,7 @@
 
 use super::memory_limit::MemoryLimit;
 use super::{fill_bin, mount_disk, write_dockerfile};
-use crate::volume_backups::{create_offsite, tasks};
+use crate::data::volume_backups::{create_offsite, tasks};
 use anyhow::{Result, ensure};
 use cluster_tests::s3::S3Server;
 use cluster_tests::shell::Shell;

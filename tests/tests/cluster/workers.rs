@@ -8,7 +8,7 @@ const LIMIT: Duration = Duration::from_secs(240);
 
 /// Runs a function of `workers.sh` on a node.
 fn step(node: Node<'_>, name: &str) -> Result<()> {
-    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/containers");
     let script = format!(". '{tests}/remote/checks.sh'; . '{tests}/remote/workers.sh'; {name}");
     let mut command = node.command(["bash", "-ec", &script])?;
     command.env("BUSYBOX", paths::image("busybox")?);

@@ -1,0 +1,12 @@
+//! Managers and nodes: their roles, failures, upgrades and security.
+
+mod autolock;
+mod blips;
+mod clocks;
+mod cut_off;
+mod hostile;
+mod older_nodes;
+mod recovery;
+mod restart;
+mod roles;
+mod workers;

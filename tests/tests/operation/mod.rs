@@ -1,0 +1,14 @@
+//! Monitoring, users, the output of commands, and tight resources.
+
+mod alerts;
+mod dashboard;
+mod disk_usage;
+mod doctor;
+mod events;
+mod findings;
+mod full_disk;
+mod metrics;
+mod refusals;
+mod screens;
+mod small_server;
+mod users;

@@ -1,0 +1,6 @@
+//! The project's own structure and tools.
+
+mod architecture;
+mod blackbox;
+mod lab;
+mod operate;

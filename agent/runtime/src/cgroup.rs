@@ -35,21 +35,21 @@ pub(crate) fn of_process(pid: i32, name: &str) -> Vec<PathBuf> {
         }
         if let Some(dir) = mounts
             .hierarchy(controllers)
-            .map(|(root, point)| {
-                point.join(
-                    Path::new(path)
-                        .strip_prefix(&root)
-                        .unwrap_or(Path::new(path))
-                        .strip_prefix("/")
-                        .unwrap_or(Path::new(path.trim_start_matches('/'))),
-                )
-            })
+            .map(|(root, point)| dir_in_mount(Path::new(path), &root, &point))
             .filter(|dir| dir.is_dir())
         {
             found.push(dir);
         }
     }
     found
+}
+
+/// Returns the directory of a cgroup in a mount that shows the hierarchy from `root` on.
+fn dir_in_mount(cgroup: &Path, root: &Path, mount_point: &Path) -> PathBuf {
+    let relative = cgroup
+        .strip_prefix(root)
+        .or_else(|_| cgroup.strip_prefix("/"));
+    mount_point.join(relative.unwrap_or(cgroup))
 }
 
 /// Returns the directories of the cgroup `name` (`parent/child`) in all hierarchies.
@@ -295,6 +295,19 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
                 std::thread::sleep(Duration::from_millis(1));
             }
             done => return done,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cgroup_is_found_in_a_mount_of_a_part_of_its_hierarchy() {
+        for (cgroup, root) in [("/clusterd/web", "/"), ("/guest/clusterd/web", "/guest")] {
+            let dir = dir_in_mount(Path::new(cgroup), Path::new(root), Path::new("/memory"));
+            assert_eq!(dir, Path::new("/memory/clusterd/web"));
         }
     }
 }

@@ -666,3 +666,29 @@ pub fn note_failure(
     };
     served.filter_map(note).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::model::BackupKeep;
+
+    #[test]
+    fn a_policy_that_only_keeps_less_waits_for_its_schedule() {
+        let tried = BackupPolicy {
+            point_in_time_ms: Some(7_000),
+            ..BackupPolicy::default()
+        };
+        let mut policy = BackupPolicy {
+            keep: Some(BackupKeep {
+                last: 1,
+                ..BackupKeep::default()
+            }),
+            point_in_time_ms: Some(2_000),
+            ..tried.clone()
+        };
+        assert!(!needs_trial(&policy, Some(&tried)));
+        assert!(needs_trial(&policy, None));
+        policy.repository = "other".into();
+        assert!(needs_trial(&policy, Some(&tried)));
+    }
+}

@@ -78,10 +78,13 @@ fn each_way_to_keep_less_stops_a_commit_and_warns_a_user_once() {
         cluster.deploy(&shop(more.clone()));
         let effects = refused_effects(&cluster, less.clone());
         assert!(effects.contains(expected), "{effects}");
-        assert_eq!(
-            cluster.deploy(&shop(less.clone())),
-            [format!("Warning: {effects}")]
+        let lines = cluster.deploy(&shop(less.clone()));
+        assert_eq!(lines.len(), 1, "{lines:?}");
+        assert!(
+            lines[0].starts_with(&format!("Warning: {effects}")),
+            "{lines:?}"
         );
+        assert!(lines[0].contains("deploy the former x-backup"), "{lines:?}");
         assert_eq!(refused_effects(&cluster, less), "");
         assert_eq!(refused_effects(&cluster, more), "");
     }

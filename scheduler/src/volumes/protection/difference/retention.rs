@@ -115,13 +115,14 @@ fn fewer_snapshots(old: &BackupPolicy, new: &BackupPolicy) -> Option<String> {
     let mut lowered = Vec::new();
     let mut deleted = 0;
     for (old, new) in old_rules.into_iter().zip(new_rules) {
-        if new.count < old.count {
-            lowered.push(format!(
-                "{}: {} instead of {}",
-                new.key, new.count, old.count
-            ));
-            deleted += old.count - new.count;
+        if new.count >= old.count {
+            continue;
         }
+        lowered.push(match new.count {
+            0 => format!("without {}: {}", old.key, old.count),
+            count => format!("{}: {count} instead of {}", new.key, old.count),
+        });
+        deleted += old.count - new.count;
     }
     if deleted == 0 {
         return None;

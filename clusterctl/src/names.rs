@@ -1,6 +1,7 @@
 //! Checks of names and labels from the command line, before a request is sent.
 
 use anyhow::{Result, bail};
+use std::path::{Component, PathBuf};
 
 /// Checks a stack's name. It becomes part of the names of its services, which are DNS names.
 ///
@@ -35,6 +36,22 @@ pub fn not_a_file(name: &str) -> Result<String> {
         Some((_, "yml" | "yaml")) => bail!("name a Compose file with -c"),
         _ => Ok(name.to_owned()),
     }
+}
+
+/// Reads the name of a volume, or the path of a data folder. A path may be relative, and may end with a slash.
+pub fn volume_or_folder(text: &str) -> Result<String> {
+    if !text.contains('/') {
+        return Ok(text.to_owned());
+    }
+    let mut path = PathBuf::new();
+    for component in std::path::absolute(text)?.components() {
+        if component == Component::ParentDir {
+            path.pop();
+        } else {
+            path.push(component);
+        }
+    }
+    Ok(path.display().to_string())
 }
 
 /// Parses a label from the command line: `KEY=VALUE`.

@@ -81,8 +81,8 @@ Examples:
     Inspect {
         #[command(flatten)]
         json: JsonArg,
-        /// Names
-        #[arg(required = true, value_name = "VOLUME")]
+        /// Names, or paths of folders
+        #[arg(required = true, value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
         volumes: Vec<String>,
     },
     /// Remove volumes that no service uses
@@ -254,6 +254,12 @@ async fn remove(client: &Client, request: RemoveVolumeRequest, force: bool) -> R
     match removed {
         Ok(reply) => output::line(&name).map(|()| bin::explain(&name, reply.get_ref())),
         Err(status) if force && status.code() == tonic::Code::NotFound => Ok(()),
+        Err(status) if status.code() == tonic::Code::NotFound && name.contains('/') => {
+            bail!(message!(
+                "{name} is a path, and this command removes only volumes";
+                "delete a folder on its node, once no service mounts it"
+            ))
+        }
         Err(status) => Err(status.into()),
     }
 }

@@ -16,7 +16,7 @@ Examples:
   clusterctl volume acknowledge shop_data")]
 pub struct Args {
     /// Name of a volume, or full path of a folder
-    #[arg(value_name = "VOLUME")]
+    #[arg(value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
     volume: String,
 }
 

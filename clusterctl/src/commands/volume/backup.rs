@@ -41,7 +41,7 @@ pub struct Args {
     #[command(flatten)]
     format: FormatArg,
     /// Name, or the path of a folder that a service writes
-    #[arg(value_name = "VOLUME")]
+    #[arg(value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
     pub volume: String,
 }
 

@@ -26,7 +26,7 @@ pub struct Args {
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
     /// Name
-    #[arg(value_name = "VOLUME")]
+    #[arg(value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
     pub volume: String,
 }
 

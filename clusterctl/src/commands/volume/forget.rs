@@ -23,7 +23,7 @@ pub struct Args {
     yes: bool,
 
     /// Name of a volume, or full path of a folder that a service writes
-    #[arg(value_name = "VOLUME")]
+    #[arg(value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
     volume: String,
 }
 

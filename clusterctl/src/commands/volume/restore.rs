@@ -63,7 +63,7 @@ pub struct Args {
     #[command(flatten)]
     format: FormatArg,
     /// Name, or the path of a folder
-    #[arg(value_name = "VOLUME")]
+    #[arg(value_name = "VOLUME", value_parser = crate::names::volume_or_folder)]
     pub volume: String,
 }
 

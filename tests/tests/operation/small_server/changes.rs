@@ -68,9 +68,11 @@ fn a_data_folder_is_named_listed_backed_up_as_advised_and_put_back() {
 volumes: {{data: {{{options}, x-backup: {{to: spare, schedule: '@yearly'}}}}}}"
         ))?;
         node.prints_soon("c volume ls | grep folder", " ago")?;
+        node.prints("c volume snapshots /srv/data/", "spare")?;
+        node.fails("c volume rm /srv/data", "delete a folder on its node")?;
 
         node.ok("c exec s_db sh -c 'echo second >/data/rows'")?;
-        let said = node.ok("c volume restore /srv/data")?;
+        let said = node.ok("c volume restore ./data/")?;
         node.prints("c exec s_db cat /data/rows", "first")?;
         node.fails(
             "c volume restore /srv/data.aside-20200101-000000",

@@ -17,12 +17,27 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
         .values()
         .filter(|service| service.spec.template.one_off.is_none())
     {
-        let finding = of_running_tasks(state, service)
-            .or_else(|| formers.iter().find_map(|former| former.of_service(service)));
-        found.extend(finding);
+        found.extend(of_service(state, service, &formers));
     }
     found.extend(formers.iter().filter_map(|former| former.of_cluster(state)));
     found
+}
+
+/// Returns the first problem of a service. A machine often gets a new name and address at once, so the text has both.
+fn of_service(state: &State, service: &Service, formers: &[Former<'_>]) -> Option<Finding> {
+    let mut finding = of_running_tasks(state, service)
+        .or_else(|| formers.iter().find_map(|former| former.of_service(service)))?;
+    for former in formers {
+        let title = former.title();
+        let settings = former.settings_with_address(&service.spec);
+        if !settings.is_empty() && !finding.cause.contains(&title) {
+            let settings = few(settings.iter().map(String::as_str));
+            finding
+                .cause
+                .push_str(&inert(&format!(". It also depends on {title}: {settings}")));
+        }
+    }
+    Some(finding)
 }
 
 /// A host name or an address that a node has had.
@@ -170,7 +185,7 @@ impl Former<'_> {
         // A restart with another constraint would get an empty volume, so the mount comes first.
         let cure = match (mount, constraint) {
             (Some(_), _) => Cure::by_hand(format!(
-                "to keep its data, write {} in place of the placeholder in the Compose file, and deploy again",
+                "the new name gives it an empty volume. To keep its data, write {} in place of the placeholder in the Compose file, and deploy again",
                 inert(self.name)
             )),
             (None, Some(constraint)) => replace(service, constraint, self.node),
@@ -212,7 +227,7 @@ impl Former<'_> {
             .iter()
             .filter(|host| host.address == self.name)
         {
-            settings.push(format!("{} in extra_hosts", host.name));
+            settings.push(format!("the extra host {}", host.name));
         }
         for (variable, value) in container
             .env

@@ -734,8 +734,10 @@ fn machines() -> Scenes {
     omitted.retain(|it| it.kind == FindingKind::Omitted);
     vec![
         (
-            "A node has a new host name",
+            "A node has a new host name and address",
             status(|scene| {
+                scene.node(2).description.former_names = vec!["203.0.113.7".into(), "web2".into()];
+                scene.web().spec.template.container.env = vec!["DB=203.0.113.7".into()];
                 scene.pin_web("web2");
                 scene.node(2).description.hostname = "blog".into();
             }),

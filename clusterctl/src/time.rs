@@ -52,6 +52,18 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
     Ok(parse_here(text, now, LaterToday::Yesterday)?.as_millisecond())
 }
 
+/// Does the same as [`parse_time`] for the end of a period. A time of day is today's if yesterday's would be before `since`.
+///
+/// # Errors
+/// If the text means no moment, or several.
+pub fn parse_end(text: &str, since: Option<i64>, now: Timestamp) -> Result<i64> {
+    let until = parse_time(text, now)?;
+    if since.is_none_or(|since| since <= until) {
+        return Ok(until);
+    }
+    Ok(parse_time(&format!("today {text}"), now).unwrap_or(until))
+}
+
 /// Does the same as [`parse_time`] for a time to which data returns, and prints the result.
 ///
 /// # Errors
@@ -180,5 +192,17 @@ mod tests {
             describe(at, now, TimeZone::get("Europe/Berlin").unwrap()),
             format!("{in_utc}, which is 2026-01-02 12:49:00.123 CET here")
         );
+    }
+
+    #[test]
+    fn a_period_may_end_later_today() {
+        let now = "2026-01-02T14:00:00Z".parse().unwrap();
+        for (start, minutes) in [("13:00 UTC", 90), ("14:20 UTC", 10)] {
+            let since = parse_time(start, now).unwrap();
+            assert_eq!(
+                parse_end("14:30 UTC", Some(since), now).unwrap() - since,
+                minutes * 60_000
+            );
+        }
     }
 }

@@ -4,7 +4,7 @@ use super::folder::StackArg;
 use super::level;
 use super::reconnect::reconnect;
 use crate::client::Client;
-use crate::time::parse_time;
+use crate::time::{parse_end, parse_time};
 use anyhow::{Result, bail};
 use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern, PatternError};
 use api::proto::{LogPosition, LogRecord, LogsRequest};
@@ -64,10 +64,10 @@ pub struct Selection {
     /// Number of lines to show from the end of each log
     #[arg(short = 'n', long, value_name = "LINES")]
     pub tail: Option<u64>,
-    /// Show logs since a local date (2026-01-02), a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
+    /// Show logs since a time of day (14:30), a date (2026-01-02), a timestamp from a log or a duration before now (10m)
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Show logs before a date, a timestamp or a duration before now
+    /// Show logs before a time of day, a date, a timestamp or a duration before now
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
     /// Show timestamps
@@ -105,6 +105,23 @@ pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -
     print_target(client, target, args, raw).await
 }
 
+impl Selection {
+    /// Returns `--since` and `--until` in milliseconds since the epoch.
+    pub fn period(&self, now: jiff::Timestamp) -> Result<[Option<i64>; 2]> {
+        let since = self
+            .since
+            .as_deref()
+            .map(|text| parse_time(text, now))
+            .transpose()?;
+        let until = self
+            .until
+            .as_deref()
+            .map(|text| parse_end(text, since, now))
+            .transpose()?;
+        Ok([since, until])
+    }
+}
+
 async fn print_target(
     client: &Client,
     target: LogsRequest,
@@ -113,12 +130,12 @@ async fn print_target(
 ) -> Result<()> {
     let is_search = args.since.is_some() || args.until.is_some() || args.grep.is_some();
     let now = jiff::Timestamp::now();
-    let time = |text: &Option<String>| text.as_deref().map(|t| parse_time(t, now)).transpose();
+    let [since, until] = args.period(now)?;
     let mut request = LogsRequest {
         follow: args.follow,
         tail: args.tail,
-        since: time(&args.since)?,
-        until: time(&args.until)?,
+        since,
+        until,
         grep: args.grep.clone().unwrap_or_default(),
         // The last lines of each task of a week would bury those of the current ones.
         with_past_tasks: is_search || args.tail.is_none(),

@@ -47,7 +47,9 @@ pub fn lines(mut words: Vec<String>, stack: Option<String>) -> Option<Vec<String
         start.extend(words.drain(at..=at + usize::from(has_next)));
     }
     let of_command = correct_command(&mut words, stack);
-    let [problem, advice] = of_command.or(correct_deploy(&mut words))?;
+    let [problem, advice] = of_command
+        .or(correct_deploy(&mut words))
+        .or_else(|| join_time(&mut words))?;
     let is_refused = |words: &[String]| {
         Cli::try_parse_from(start.iter().chain(words)).is_err_and(|error| error.use_stderr())
     };
@@ -127,6 +129,23 @@ fn correct_deploy(words: &mut Vec<String>) -> Option<[String; 2]> {
     hint
 }
 
+/// Does the same for a time that was pasted without quotes.
+fn join_time(words: &mut Vec<String>) -> Option<[String; 2]> {
+    let option = words
+        .iter()
+        .position(|word| matches!(word.as_str(), "--at" | "--since" | "--until"))?;
+    let start = option + 1;
+    let now = jiff::Timestamp::now();
+    let end = (start + 1..words.len())
+        .rfind(|end| crate::time::parse_time(&words[start..=*end].join(" "), now).is_ok())?;
+    let time = words[start..=end].join(" ");
+    words.splice(start..=end, [time]);
+    Some([
+        format!("the time after {} has several words", words[option]),
+        "Put it in quotes".into(),
+    ])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,5 +186,15 @@ mod tests {
         for other in ["sevice ls", "deploy --pln", "upgrade", "-H", ""] {
             assert_eq!(hint(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_pasted_time_gets_its_quotes() {
+        let words = shlex::split("volume restore --at 2026-01-02 14:32:10 UTC notes_db").unwrap();
+        let advice = lines(words, None).unwrap().pop().unwrap();
+        assert!(
+            advice.ends_with("--at '2026-01-02 14:32:10 UTC' notes_db"),
+            "{advice}"
+        );
     }
 }

@@ -74,6 +74,11 @@ fn read(text: &str, context: &Context) -> Result<Timestamp, Problem> {
             readings.insert(reading.timestamp(), reading);
         }
     }
+    let local = readings
+        .values()
+        .next()
+        .and_then(|reading| zone::in_other_season(&written.zones, reading, context));
+    readings.extend(local.map(|local| (local.timestamp(), local)));
     match readings.first_key_value() {
         None => Err(Problem::Contradiction),
         Some((at, _)) if readings.len() == 1 => Ok(*at),

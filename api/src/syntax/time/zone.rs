@@ -49,6 +49,24 @@ fn meanings(zone: &Zone, own: Option<&TimeZone>, now: Timestamp) -> Result<Vec<T
     Ok(offsets.into_iter().map(TimeZone::fixed).collect())
 }
 
+/// Returns the user's local time as a second reading, if a text has the abbreviation of the wrong season, such as `CET` in July.
+pub(super) fn in_other_season(
+    written: &[Zone],
+    reading: &Zoned,
+    context: &Context,
+) -> Option<Zoned> {
+    let [Zone::Word(word)] = written else {
+        return None;
+    };
+    let own = context.zone.as_ref()?;
+    if offsets_called(word, own, context.now).is_empty()
+        || own.to_offset(reading.timestamp()) == reading.offset()
+    {
+        return None;
+    }
+    reading.datetime().to_zoned(own.clone()).ok()
+}
+
 fn offsets_anywhere(abbreviation: &str, now: Timestamp) -> BTreeSet<Offset> {
     let names = tz::db().available();
     let zones = names.filter_map(|name| TimeZone::get(name.as_str()).ok());

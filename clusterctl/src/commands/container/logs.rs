@@ -4,7 +4,6 @@ use super::find::{Container, NodeArg};
 use super::{grep, streams};
 use crate::client::Client;
 use crate::commands::logs::{self, Selection};
-use crate::time::parse_time;
 use anyhow::Result;
 use api::log_filter::Pattern;
 use docker_types::ContainerOp;
@@ -40,9 +39,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 async fn print(container: &Container, selection: &Selection) -> Result<()> {
     let mut times = Vec::new();
-    for (key, time) in [("since", &selection.since), ("until", &selection.until)] {
+    let [since, until] = selection.period(jiff::Timestamp::now())?;
+    for (key, time) in [("since", since), ("until", until)] {
         if let Some(time) = time {
-            let ms = parse_time(time, jiff::Timestamp::now())?.max(1);
+            let ms = time.max(1);
             times.push((key, format!("{}.{:03}000000", ms / 1000, ms % 1000)));
         }
     }

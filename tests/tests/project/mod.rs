@@ -2,5 +2,6 @@
 
 mod architecture;
 mod blackbox;
+mod features;
 mod lab;
 mod operate;

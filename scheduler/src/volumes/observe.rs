@@ -123,6 +123,9 @@ fn observe_part<'a>(
         }
     }
     for volume in volumes.values_mut() {
+        if is_folder(&volume.name) {
+            follow_host_names(state, volume);
+        }
         for (slot, user) in &mut volume.users {
             let (service, number) = split_slot(slot);
             user.is_retired |= complete
@@ -326,6 +329,15 @@ fn copy_on<'v>(volume: &'v mut ClusterVolume, node: &Node) -> &'v mut VolumeCopy
             volume.copies.len() - 1
         });
     &mut volume.copies[at]
+}
+
+/// Gives the copies of a folder the present names of their nodes. Those of a volume get them with each report.
+fn follow_host_names(state: &State, folder: &mut ClusterVolume) {
+    for copy in &mut folder.copies {
+        if let Some(node) = state.nodes().get(&copy.node) {
+            copy.hostname.clone_from(&node.description.hostname);
+        }
+    }
 }
 
 /// Returns true while a restore renames the copy on a node. A report between two renames doesn't mean that the copy is lost.

@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo tour images test test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-lab test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -13,8 +13,8 @@ RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # One step of the release build needs up to 2.5 GiB, so a machine with little memory runs fewer at a time.
 JOBS ?= $(shell awk -v most=$$(nproc) '/^MemTotal/ { n = int($$2 / 2500000); print (n < 1 ? 1 : n > most ? most : n) }' /proc/meminfo)
 build packages bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
-# Incremental compilation makes a first build slower. Set it to 1 while you edit the code.
-export CARGO_INCREMENTAL ?= 0
+# Incremental compilation makes a first build slower, so those who only look get none.
+demo tour: export CARGO_INCREMENTAL ?= 0
 # The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.
 DEMO_BINS := $(addprefix --bin=,clusterd clusterctl lab mkimage)
 demo_build = TARGETS='$(DEMO_BINS)' tests/images/build $1 && $(CARGO) build --workspace $(DEMO_BINS)
@@ -56,14 +56,17 @@ images: ## Build the test images from Debian packages: target/images (root)
 	@tests/setup/deps images
 	@tests/images/build
 
-test: ## Run all tests, those with namespaces and containers too (root)
+test: ## Run the tests of all crates, and lab tests of the main features (root)
 	@tests/setup/deps test
-	@tests/run
+	@tests/run quick
+
+test-lab: ## Run the other lab tests (root); FILTER=text chooses among all lab tests, and builds only what they need
+	@tests/setup/deps test-lab
+	@tests/run $(if $(FILTER),-- $(FILTER),rest)
 
 test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
-	@tests/setup/deps test
-	$(CARGO) build --workspace --bins --tests
-	@TARGETS=--tests tests/images/build
+	@tests/setup/deps test-lab
+	@tests/setup/programs --test=e2e
 	@tests/setup/backup-tools
 	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
@@ -82,8 +85,7 @@ test-vm-cluster: ## Only the last part of test-vm: two guests install the .deb a
 
 test-machines: ## Test packages, `clusterd install` and `clusterctl machine` on machines with systemd (root); FILTER=text chooses
 	@tests/setup/deps test-machines
-	$(CARGO) build --workspace --bins --tests
-	@TARGETS=--tests tests/images/build
+	@tests/setup/programs --test=machines
 	@tests/setup/backup-tools
 	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test machines -- --test-threads=1 $(FILTER)
@@ -95,7 +97,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 
 release-check: ## Run all that a release needs, for several hours (root)
 	$(MAKE) lint
-	$(MAKE) test
+	$(MAKE) test test-lab
 	$(MAKE) demo tour
 	$(MAKE) test-long
 	$(MAKE) test-machines
@@ -115,7 +117,7 @@ soak: ## Run the long tests for about two hours: simulator, black box, crashes, 
 	$(MAKE) edits HISTORIES=10000
 	$(MAKE) edits BUGS=1
 	$(MAKE) releases HISTORIES=10000
-	PROPTEST_RNG_SEED=$$(date +%s) $(MAKE) test
+	PROPTEST_RNG_SEED=$$(date +%s) $(MAKE) test test-lab
 	$(MAKE) test-long
 	$(MAKE) crashes
 	$(MAKE) large
@@ -124,9 +126,8 @@ soak: ## Run the long tests for about two hours: simulator, black box, crashes, 
 
 failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with Patroni, and check the data each time (root): LOSSES=n SEED=n
 	@tests/setup/deps test-machines
-	@tests/images/build
+	@tests/setup/programs --bin=failovers
 	@tests/setup/backup-tools
-	$(CARGO) build --workspace --bins
 	@tests/images/build-patroni
 	$(OUT)/debug/failovers $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
 	$(OUT)/debug/failovers --patroni $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
@@ -134,9 +135,8 @@ failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with
 
 operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id POSTGRES=15|17|18
 	@tests/setup/deps test
-	@tests/images/build
+	@tests/setup/programs --bin=operate
 	@tests/setup/backup-tools
-	$(CARGO) build --workspace --bins
 	$(if $(filter 17 18,$(POSTGRES)),@tests/images/build-postgres $(POSTGRES))
 	$(OUT)/debug/operate $(if $(POSTGRES),--postgres $(POSTGRES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
 
@@ -151,9 +151,7 @@ releases: ## Run random histories of good and bad releases with interruptions: H
 
 blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while clients use it, and judge what they saw (root): SECONDS=60 SEED=n
 	@tests/setup/deps test
-	@tests/images/build
-	$(CARGO) build --workspace --bins
-	$(CARGO) build -p false-clock
+	@tests/setup/programs --bin=blackbox
 	$(OUT)/debug/blackbox --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED))
 
 fuzz: ## Search for bytes of others that do harm, SECONDS=60 for each reader; TARGET=token chooses one
@@ -182,7 +180,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 # Beside --all-targets, cargo ignores --test.
 	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deny tests/setup/deps tests/setup/newest-docker tests/setup/proxy-peers tests/setup/docker-plugins tests/setup/backup-tools tests/setup/acme-tools tests/setup/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/guides/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

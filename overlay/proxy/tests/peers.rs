@@ -1,4 +1,4 @@
-//! The proxy beside nginx and Caddy, and behind HAProxy. `tests/setup/deps test` installs them.
+//! The proxy beside nginx and Caddy, and behind HAProxy. `tests/setup/deps test-lab` installs them.
 
 use crate::support::*;
 use proxy::{Limits, Route};

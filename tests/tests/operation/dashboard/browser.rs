@@ -30,7 +30,7 @@ impl Browser {
     /// Starts a browser on a host of the lab. It resolves only the names in `rules`, such as `MAP a.test 10.0.0.1`.
     pub fn start(host: Node<'_>, rules: &str) -> Result<Self> {
         host.run_ok(["sh", "-c", "command -v chromium"])
-            .context("chromium is missing: run `tests/setup/deps test`")?;
+            .context("chromium is missing: run `tests/setup/deps test-lab`")?;
         let profile = tempfile::tempdir()?;
         let mut command = host.command(["sh", "-c", START, "sh"])?;
         command

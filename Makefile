@@ -18,6 +18,8 @@ demo tour: export CARGO_INCREMENTAL ?= 0
 # The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.
 DEMO_BINS := $(addprefix --bin=,clusterd clusterctl lab mkimage)
 demo_build = TARGETS='$(DEMO_BINS)' tests/images/build $1 && $(CARGO) build --workspace $(DEMO_BINS)
+# One build serves all runs. The old bugs of `sabotage` stay off without --bugs.
+SIM = $(CARGO) run --release -p sim --features sabotage
 
 help: ## Show this
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
@@ -95,15 +97,8 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
-release-check: ## Run all that a release needs, for several hours (root)
-	$(MAKE) lint
-	$(MAKE) test test-lab
-	$(MAKE) demo tour
-	$(MAKE) test-long
-	$(MAKE) test-machines
-	$(MAKE) test-vm
-	$(MAKE) sim BUGS=1
-	$(MAKE) fresh-seeds
+release-check: ## Run all that a release needs, for several hours; skips the stages that this commit has passed (root)
+	@CARGO_INCREMENTAL=0 tests/release-check lint test test-lab demo tour test-long test-machines test-vm 'sim BUGS=1' fresh-seeds
 
 fresh-seeds: ## Run the simulator, the generated edits and releases, and the operator with seeds that no earlier run had (root)
 	$(MAKE) sim FROM=$$(date +%s)
@@ -141,13 +136,13 @@ operate: ## Apply random actions and faults to a cluster with data, and check it
 	$(OUT)/debug/operate $(if $(POSTGRES),--postgres $(POSTGRES)) $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
 
 sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings historic ones back
-	$(CARGO) run --release -p sim $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))
+	$(SIM) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))
 
 edits: ## Run random histories of edits to two stacks: HISTORIES=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings old guards back
-	$(CARGO) run --release -p sim --bin edits $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
+	$(SIM) --bin edits -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
 
 releases: ## Run random histories of good and bad releases with interruptions: HISTORIES=n of them (FROM=n the first), or one with SEED=n
-	$(CARGO) run --release -p sim --bin edits -- --releases $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
+	$(SIM) --bin edits -- --releases $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
 
 blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while clients use it, and judge what they saw (root): SECONDS=60 SEED=n
 	@tests/setup/deps test
@@ -180,7 +175,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 # Beside --all-targets, cargo ignores --test.
 	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/release-check tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/guides/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

@@ -1,4 +1,4 @@
-//! Files that the machines need, each built at its first use and kept below `target`.
+//! Files that the machines need, each built at its first use and kept.
 
 use std::{
     fs::{self, File},
@@ -9,6 +9,9 @@ use std::{
 use anyhow::{Context, Result, ensure};
 
 use crate::{paths, run};
+
+/// The programs of a release never change, so they outlast `target`.
+const RELEASES: &str = "/var/cache/clusterd-test-releases";
 
 /// Returns the path of a script in `tests/machines`.
 pub(super) fn script(name: &str) -> PathBuf {
@@ -40,7 +43,7 @@ pub fn root() -> Result<PathBuf> {
 
 /// Returns a folder with `clusterd`, `clusterctl` and the systemd units of an earlier commit.
 pub fn release(commit: &str) -> Result<PathBuf> {
-    build_release(commit, cache()?.join(commit), "dev", false)
+    build_release(commit, Path::new(RELEASES).join(commit), "dev", false)
 }
 
 /// Does the same as [`release`], with the programs as that commit's `make build` optimises them, or as this one's does.

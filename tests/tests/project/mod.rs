@@ -5,3 +5,4 @@ mod blackbox;
 mod features;
 mod lab;
 mod operate;
+mod release_check;

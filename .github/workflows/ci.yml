@@ -5,6 +5,7 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -25,6 +26,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/cache
+        with:
+          name: lint
       - run: make lint
 
   test:
@@ -41,6 +45,9 @@ jobs:
           # The tests of upgrades build earlier releases from the history.
           fetch-depth: 0
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/cache
+        with:
+          name: ${{ matrix.target }}
       - uses: ./.github/actions/make-as-root
         with:
           arguments: ${{ matrix.target }}

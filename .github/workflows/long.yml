@@ -27,6 +27,9 @@ jobs:
           # The tests of upgrades build earlier releases from the history.
           fetch-depth: 0
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/cache
+        with:
+          name: ${{ matrix.target }}
       - uses: ./.github/actions/make-as-root
         with:
           arguments: ${{ matrix.target }}

@@ -1,9 +1,11 @@
 # A tag such as v0.2.0 makes a draft release with the packages of both architectures, and clusterctl for macOS.
+# A start by hand on a branch only tests and builds them.
 name: Release
 
 on:
   push:
     tags: ["v[0-9]*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -27,7 +29,9 @@ jobs:
         with:
           persist-credentials: false
       - name: Check that the tag is the version in Cargo.toml
+        if: github.ref_type == 'tag'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      # No cache, so that the packages come from the sources alone.
       - uses: ./.github/actions/rust
       - run: make packages
       - run: make packages ARCH=arm64 NATIVE=target/release
@@ -41,6 +45,7 @@ jobs:
 
   release:
     needs: [tests, packages]
+    if: github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     permissions:
       contents: write

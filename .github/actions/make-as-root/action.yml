@@ -19,3 +19,6 @@ runs:
       env:
         ARGUMENTS: ${{ inputs.arguments }}
       run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make $ARGUMENTS
+    # The runner's user saves the cache.
+    - shell: bash
+      run: sudo chown -R "$USER" target ~/.cargo

@@ -118,14 +118,15 @@ impl Agent {
     }
 
     async fn recover(config: Config) -> Result<Self, StorageError> {
-        let saved_state = SavedState::open(config.state_dir.join("agent"))?;
+        let own_dir = config.state_dir.join("agent");
+        let saved_state = SavedState::open(own_dir.clone())?;
         let saved_assignments = saved_state.load_assignments()?;
         let statuses = Arc::new(StatusOutbox::default());
         let lease = Arc::new(LeaseHolder::new(config.runtime.clone()));
         let volumes = config.volumes;
         let task_meters = TaskMeters::new(config.runtime.clone());
         let mut network = config.overlay.watch_report();
-        let names = NameHistory::new(&config.state_dir, &config.data_path);
+        let names = NameHistory::new(&own_dir, &config.data_path);
         let (report_tx, report) = watch::channel(NodeReport::read(
             &volumes,
             &names,

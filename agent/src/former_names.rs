@@ -17,9 +17,9 @@ pub(crate) struct NameHistory {
 }
 
 impl NameHistory {
-    pub fn new(state_dir: &Path, addresses: &DataPathEnd) -> Self {
+    pub fn new(dir: &Path, addresses: &DataPathEnd) -> Self {
         Self {
-            file: state_dir.join("host-names"),
+            file: dir.join("host-names"),
             advertised: addresses.addr,
             local: addresses.local,
         }

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | 1 | the local copies that speed up backups | the disk is getting tight: one more reserve, and it is almost full |
 //! | 2 | the [`Caches`] of builds and images | the same |
-//! | 3 | the volumes in the bin | the disk is almost full, and no background work is the likely cause |
+//! | 3 | the images of failed deploys, then the volumes in the bin | the disk is almost full, and no background work is the likely cause |
 //!
 //! Background work stops at the reserve, so steps 1 and 2 begin well before that.
 
@@ -13,13 +13,15 @@ use super::local::Volumes;
 use crate::disk_usage::space;
 use crate::low_disk_bytes;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 const INODES_PERCENT_TIGHT: u32 = 90;
 const INODES_PERCENT_ALMOST_FULL: u32 = 95;
 /// Time that covers the pauses between the steps of a restore test, and the removal of its volumes.
 const WORK_AFTERMATH: Duration = Duration::from_secs(30);
+/// Time in which background work that reaches the reserve is stopped, and gives its space back.
+const WORK_STOP_TIME: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 const WORKING_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval during background work if nothing is left to delete.
@@ -29,6 +31,9 @@ const EXHAUSTED_INTERVAL: Duration = Duration::from_secs(2);
 pub trait Caches: Send + std::fmt::Debug {
     /// Deletes entries, the least useful first, while `is_tight` returns true. Blocks.
     fn shrink(&self, is_tight: &dyn Fn() -> bool);
+
+    /// Deletes the images that a deploy has built, but that no release uses. No deploy may be building. Blocks.
+    fn remove_undeployed_builds(&self);
 }
 
 #[derive(Debug, Default)]
@@ -36,17 +41,21 @@ pub(super) struct TightDisk {
     /// Locked during a deletion, so that no later step overtakes it.
     caches: Mutex<Option<Box<dyn Caches>>>,
     activity: Arc<Activity>,
+    /// Time since which the disk has had no more than its reserve.
+    in_reserve_since: Mutex<Option<Instant>>,
+}
+
+impl TightDisk {
+    fn caches(&self) -> MutexGuard<'_, Option<Box<dyn Caches>>> {
+        self.caches.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// These methods block, except [`Self::tend_caches`].
 impl Volumes {
     /// Sets the caches that the node shrinks when its disk gets tight.
     pub fn set_caches(&self, caches: Box<dyn Caches>) {
-        *self
-            .tight_disk()
-            .caches
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(caches);
+        *self.tight_disk().caches() = Some(caches);
     }
 
     /// Announces background work.
@@ -58,6 +67,7 @@ impl Volumes {
     pub async fn tend_caches(self) {
         let activity = &self.tight_disk().activity;
         loop {
+            self.time_in_reserve();
             if is_tight(self.state_dir(), 0) {
                 let volumes = self.clone();
                 // Fails only after a panic.
@@ -76,11 +86,7 @@ impl Volumes {
 
     /// Takes steps 1 and 2 until the disk would not be tight with `needed_bytes` more on it.
     pub(crate) fn free_caches(&self, needed_bytes: u64) {
-        let caches = self
-            .tight_disk()
-            .caches
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let caches = self.tight_disk().caches();
         self.staging_area().remove_expendable(self);
         if let Some(caches) = &*caches {
             caches.shrink(&|| is_tight(self.state_dir(), needed_bytes));
@@ -94,14 +100,38 @@ impl Volumes {
                 return false;
             }
             self.free_caches(0);
+            if self.needs_space_of_bin()
+                && !self.has_recent_work()
+                && let Some(caches) = &*self.tight_disk().caches()
+            {
+                caches.remove_undeployed_builds();
+            }
             self.needs_space_of_bin()
         })
     }
 
-    fn needs_space_of_bin(&self) -> bool {
+    fn has_recent_work(&self) -> bool {
         let activity = &self.tight_disk().activity;
-        let has_spare = volume_data::spare_bytes(self.dir()).is_ok_and(|bytes| bytes > 0);
-        if activity.is_running() || (has_spare && activity.has_ended_within(WORK_AFTERMATH)) {
+        activity.is_running() || activity.has_ended_within(WORK_AFTERMATH)
+    }
+
+    /// Notes whether the disk has only its reserve left, and returns for how long that has been so.
+    fn time_in_reserve(&self) -> Duration {
+        let mut since = self
+            .tight_disk()
+            .in_reserve_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if volume_data::spare_bytes(self.state_dir()).is_ok_and(|bytes| bytes > 0) {
+            *since = None;
+            return Duration::ZERO;
+        }
+        since.get_or_insert_with(Instant::now).elapsed()
+    }
+
+    fn needs_space_of_bin(&self) -> bool {
+        // If the reserve stays in use, the services need the space.
+        if self.has_recent_work() && self.time_in_reserve() < WORK_STOP_TIME {
             return false;
         }
         space(self.dir()).is_ok_and(|disk| {

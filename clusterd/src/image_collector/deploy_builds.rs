@@ -17,6 +17,17 @@ struct Build {
     created: Timestamp,
 }
 
+impl Build {
+    /// Returns true for a name that the deploy has given, and not a user.
+    fn was_built_as(&self, name: &Reference) -> bool {
+        self.built_as.iter().any(|own| {
+            own == name
+                || name.familiar().starts_with(&format!("{}-", own.familiar()))
+                    && own.tag() == Some(SOURCE_TAG)
+        })
+    }
+}
+
 fn build(store: &Store, image: ImageInfo) -> Option<Build> {
     let config = store.config_json(image.id).ok()?;
     let label = config["config"]["Labels"][DEPLOY_BUILD_LABEL].as_str()?;
@@ -36,11 +47,7 @@ fn unneeded(builds: &[Build], in_use: &[ImageId], built_before: Timestamp) -> Ve
         let later = used.iter().filter(|later| later.created > build.created);
         let mut others = later.flat_map(|later| &later.built_as);
         build.created <= built_before
-            && build.built_as.iter().any(|own| {
-                own == name
-                    || name.familiar().starts_with(&format!("{}-", own.familiar()))
-                        && own.tag() == Some(SOURCE_TAG)
-            })
+            && build.was_built_as(name)
             && others
                 .any(|it| (it.registry(), it.repository()) == (name.registry(), name.repository()))
     };
@@ -55,10 +62,33 @@ pub(super) fn collect(
     in_use: &[ImageId],
     grace: SignedDuration,
 ) -> images::Result<Pruned> {
+    remove(
+        store,
+        unneeded(&builds(store), in_use, Timestamp::now() - grace),
+        in_use,
+    )
+}
+
+/// Does the same as [`collect`], also for unused builds that no later one has replaced.
+pub(super) fn collect_undeployed(store: &Store, in_use: &[ImageId]) -> images::Result<Pruned> {
+    let mut unused = builds(store);
+    unused.retain(|build| {
+        !in_use.contains(&build.id) && build.names.iter().all(|name| build.was_built_as(name))
+    });
+    remove(store, unused.iter().map(|build| build.id).collect(), in_use)
+}
+
+fn builds(store: &Store) -> Vec<Build> {
     let own = store.list().into_iter();
     let own = own.filter(|image| !image.is_build_step && !image.pulled);
-    let builds: Vec<Build> = own.filter_map(|image| build(store, image)).collect();
-    let mut candidates = unneeded(&builds, in_use, Timestamp::now() - grace);
+    own.filter_map(|image| build(store, image)).collect()
+}
+
+fn remove(
+    store: &Store,
+    mut candidates: Vec<ImageId>,
+    in_use: &[ImageId],
+) -> images::Result<Pruned> {
     let steps: Vec<_> = candidates
         .iter()
         .flat_map(|id| store.build_steps(*id))

@@ -31,6 +31,14 @@ impl agent::shared::Caches for NodeCaches {
             }
         }
     }
+
+    fn remove_undeployed_builds(&self) {
+        let Some(node) = self.0.upgrade() else { return };
+        match deploy_builds::collect_undeployed(&node.images, &node.engine.images_to_keep()) {
+            Ok(pruned) => announce(&node.engine, &pruned, WHY),
+            Err(error) => tracing::warn!("can't free disk space: {error}"),
+        }
+    }
 }
 
 fn remove_superseded_builds(node: &Parts, _: &dyn Fn() -> bool) -> Result<()> {

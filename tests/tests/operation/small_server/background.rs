@@ -51,6 +51,34 @@ fn a_tight_disk_costs_the_caches_then_the_build_and_the_bin_last() {
 }
 
 #[test]
+fn the_bin_outlasts_a_failed_deploy_but_not_the_reserve() {
+    on_own_disks(1, |[node]| {
+        fill_bin(node)?;
+        write_dockerfile(
+            node,
+            "good",
+            "FROM busybox:1\nRUN fallocate -l 100M /assets",
+        )?;
+        write_dockerfile(node, "worse", "FROM busybox:1\nRUN false")?;
+        node.ok("echo 'services: {good: {build: good}, worse: {build: worse}}' >two.yml")?;
+        node.fails("c deploy -c two.yml two", "nothing was deployed")?;
+        node.prints("c image ls", "two-good")?;
+        leave_free(node, 960)?;
+        node.prints_soon("! c image ls | grep two-good", "")?;
+        node.prints("c volume ls --bin", "old_data")?;
+
+        node.ok(&format!("{} spare /srv/backups", create(node)?))?;
+        node.deploy(
+            "services: {db: {<<: *idle, volumes: ['data:/data']}}
+volumes: {data: {x-backup: {to: spare, schedule: '@yearly', after: 'touch /begun; sleep 200'}}}",
+        )?;
+        node.prints_soon("c exec s_db ls /begun", "")?;
+        leave_free(node, 200)?;
+        node.prints_soon("test -z \"$(c volume ls --bin -q)\"", "")
+    });
+}
+
+#[test]
 fn builds_dumps_and_backups_have_the_lowest_priority() {
     in_lab(1, |[node]| {
         let shows = "FROM busybox:1\nRUN echo score=$(cat /proc/self/oom_score_adj); \

@@ -24,13 +24,13 @@ pub fn apply() {
     let _ = limit_processors();
 }
 
-/// Makes this process background work, unless the upload of a database's WAL waits for it. The process must have one thread.
+/// Makes this process background work, unless a user or the upload of a database's WAL waits for it. The process must have one thread.
 pub fn set_priority(operation: &AnyOperation) {
     use AnyOperation::*;
     match operation {
-        Open(_) | LastPiece(_) | Ship(_) => {}
-        Backup(_) | List(_) | Restore(_) | Forget(_) | Check(_) | ReadFile(_) | Prune(_)
-        | Fold(_) | FetchLog(_) => {
+        Open(_) | List(_) | LastPiece(_) | Ship(_) => {}
+        Backup(_) | Restore(_) | Forget(_) | Check(_) | ReadFile(_) | Prune(_) | Fold(_)
+        | FetchLog(_) => {
             support::background::enter();
         }
     }

@@ -9,11 +9,11 @@ use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
 use api::model::{
     CopyId, DiskUser, PathKind, REPORTED_VOLUMES_MAX, SlotFiles, StandbyReport, Strain, StrainKind,
-    VolumePlugin, VolumeReport,
+    VolumePlugin, VolumeReport, aside_origin,
 };
 use api::proto::{self, NodeDescription, TakenPort};
 use api::wire::Marked;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,6 +25,8 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(30);
 /// Interval while services have binds or name plugins: a task may wait for a folder that the user copies, or for a plugin.
 const PATHS_INTERVAL: Duration = Duration::from_secs(3);
+/// Number of entries beside a bind that are searched for its former data.
+const SIBLINGS_MAX: usize = 10_000;
 /// The disk is almost full below this number of free bytes.
 const FREE_BYTES_MIN: u64 = 1_000_000_000;
 /// The disk is also almost full below this part of its size, in percent, up to [`FREE_BYTES_ENOUGH`].
@@ -39,6 +41,7 @@ const STEP_BYTES: u64 = 100_000_000;
 pub struct NodeReport {
     volumes: Vec<String>,
     bin: Vec<String>,
+    aside_folders: Vec<String>,
     identities: BTreeMap<String, VolumeReport>,
     standbys: BTreeMap<String, StandbyReport>,
     removed: Vec<CopyId>,
@@ -106,6 +109,7 @@ impl NodeReport {
             .collect();
         volumes.repeat_all_unmounts(plugin_volumes.clone());
         let public_addresses = public_addresses();
+        let paths = bind_kinds(volumes);
         Self {
             plugins: volumes.volume_plugins(),
             plugin_volumes,
@@ -116,7 +120,8 @@ impl NodeReport {
             standbys: volumes.standby_reports(),
             // Read after the names, so that no removed volume is missing in both.
             removed: volumes.retention().removed(),
-            paths: bind_kinds(volumes),
+            aside_folders: aside_folders(&paths),
+            paths,
             volumes: names,
             bin: volumes.in_bin(),
             slots: SlotDir::all(&SlotDir::parent(state_dir))
@@ -145,6 +150,7 @@ impl NodeReport {
     /// Adds the report to the node's description.
     pub fn add_to(&self, description: &mut NodeDescription) {
         description.volumes.clone_from(&self.volumes);
+        description.aside_folders.clone_from(&self.aside_folders);
         description.bin.clone_from(&self.bin);
         description.volume_reports = self
             .identities
@@ -220,6 +226,27 @@ fn bind_kinds(volumes: &Volumes) -> BTreeMap<String, PathKind> {
     pairs
         .filter_map(|(path, source)| Some((path.clone(), *kinds.get(source)?)))
         .collect()
+}
+
+/// Returns the folders that restores have set aside. Each is beside the bind that it was.
+fn aside_folders(binds: &BTreeMap<String, PathKind>) -> Vec<String> {
+    let parents: BTreeSet<&Path> = binds
+        .iter()
+        .filter(|(_, kind)| matches!(kind, PathKind::Empty | PathKind::Folder))
+        .filter_map(|(path, _)| Path::new(path).parent())
+        .collect();
+    let mut found = BTreeSet::new();
+    for entries in parents.into_iter().flat_map(std::fs::read_dir) {
+        let paths = entries
+            .take(SIBLINGS_MAX)
+            .flatten()
+            .map(|entry| entry.path().display().to_string());
+        found
+            .extend(paths.filter(|path| {
+                aside_origin(path).is_some_and(|origin| binds.contains_key(origin))
+            }));
+    }
+    found.into_iter().take(REPORTED_VOLUMES_MAX).collect()
 }
 
 /// Returns the free space to report, or `None` if there is enough.

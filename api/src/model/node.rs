@@ -182,6 +182,9 @@ pub struct NodeDescription {
     /// Host names and IPv4 addresses that the machine no longer has. One of them is `hostname` until clusterd has restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
+    /// Paths of the folders that restores have set aside, sorted. Only the first [`REPORTED_VOLUMES_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aside_folders: Vec<String>,
     /// Number of nodes whose probes arrive on the path that the cluster is about to switch to.
     #[serde(skip)]
     pub trial_peers: u32,

@@ -197,7 +197,12 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     let mut found: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
     let nodes = volumes.state.nodes().values();
     for node in nodes.filter(|node| node.status.state == NodeState::Ready) {
-        for name in &node.description.volumes {
+        for name in node
+            .description
+            .volumes
+            .iter()
+            .chain(&node.description.aside_folders)
+        {
             if let Some(origin) = aside_origin(name)
                 && !super::acknowledged::is_kept(volumes.state, node.id, name)
             {
@@ -222,17 +227,23 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
                 ],
 ));
         }
+        let title = api::model::data_title(origin);
+        let cures = if api::model::is_folder(origin) {
+            vec![Cure::by_hand("delete it there, or rename it to keep it")]
+        } else {
+            super::volumes::save_or_remove(option, name)
+        };
         let subject = match copies.len() {
-            1 => format!("a copy of volume {origin} is set aside as"),
+            1 => format!("a copy of {title} is set aside as"),
             count => format!(
-                "{count} copies of volume {origin} are set aside, each with its own disk space; the oldest is"
+                "{count} copies of {title} are set aside, each with its own disk space; the oldest is"
             ),
         };
         Some(volumes.subject(origin).finding(
             Severity::Warning,
             Kind::UnusedCopy,
             format!("{subject} {name} on node {node}"),
-            super::volumes::save_or_remove(option, name),
+            cures,
         ))
     });
     found.collect()

@@ -44,7 +44,7 @@ fn source(
     }
 }
 
-/// Returns the node of a folder that was set aside. Nodes don't report such folders, but each is beside its origin.
+/// Returns the node of a folder that was set aside, which is that of its origin.
 fn node_of_folder(
     state: &State,
     observed: &Observed<'_>,
@@ -214,9 +214,9 @@ pub fn begin(
     let needed = elsewhere.map(|from| group(state, &observed, origin, from).volumes);
     let needed = needed.unwrap_or_default();
     let kept = if is_in_bin {
-        &known.bin
+        known.bin.clone()
     } else {
-        &known.volumes
+        [known.volumes.as_slice(), &known.aside_folders].concat()
     };
     let mut others = Vec::from_iter(kept.iter().filter(|_| !is_alone).filter_map(|other| {
         let (name, distance) = (kept_origin(other)?, aside_time(other)?.0.abs_diff(at.0));

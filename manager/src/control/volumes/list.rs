@@ -128,12 +128,29 @@ pub async fn list(
     Ok(reply)
 }
 
+fn folder_as_volume(path: &str) -> Volume {
+    Volume {
+        name: path.to_owned(),
+        mountpoint: path.to_owned(),
+        ..Volume::default()
+    }
+}
+
 /// Adds the data folders with these paths, or all if there are none. Only the state lists them.
 fn add_folders(
     state: &State,
     paths: &[String],
     answers: &mut Vec<(Place, Result<Vec<Volume>, String>)>,
 ) {
+    for (place, answer) in answers.iter_mut() {
+        if let Some(node) = state.nodes().get(&place.node)
+            && let Ok(volumes) = answer
+        {
+            let set_aside = node.description.aside_folders.iter();
+            let wanted = set_aside.filter(|path| paths.is_empty() || paths.contains(path));
+            volumes.extend(wanted.map(|path| folder_as_volume(path)));
+        }
+    }
     let observed = observe(state);
     let folders = observed
         .volumes
@@ -141,11 +158,7 @@ fn add_folders(
         .filter(|data| is_folder(&data.name));
     for folder in folders.filter(|folder| paths.is_empty() || paths.contains(&folder.name)) {
         for copy in folder.copies.iter().filter(|copy| copy.state.holds_data()) {
-            let volume = Volume {
-                name: folder.name.clone(),
-                mountpoint: folder.name.clone(),
-                ..Volume::default()
-            };
+            let volume = folder_as_volume(&folder.name);
             match answers
                 .iter_mut()
                 .find(|(place, _)| place.node == copy.node)

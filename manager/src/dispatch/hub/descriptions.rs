@@ -76,7 +76,8 @@ pub(super) fn storable<'a>(
             .take_if(|user| user.kind == api::model::DiskUse::Bin);
         stored.defects.clear();
     }
-    if state.level() < LEVEL_0_6 && !description.former_names.is_empty() {
+    if state.level() < LEVEL_0_6 {
+        stored.to_mut().aside_folders.clear();
         stored.to_mut().former_names.clear();
     }
     stored

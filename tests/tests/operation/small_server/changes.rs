@@ -85,3 +85,22 @@ volumes: {{data: {{{options}, x-backup: {{to: spare, schedule: '@yearly'}}}}}}"
         node.prints("c exec s_db cat /data/rows", "second")
     });
 }
+
+#[test]
+fn a_folder_that_is_set_aside_is_shown_and_returns_with_its_volume() {
+    on_own_disks(1, |[node]| {
+        node.ok(&format!("{} spare /srv/backups", create(node)?))?;
+        node.deploy(
+            "services: {db: {<<: *idle, volumes: ['rows:/rows', './files:/files']}}
+volumes: {rows: {x-backup: {to: spare, schedule: '@yearly', binds: true}}}",
+        )?;
+        node.ok("c exec s_db touch /rows/old /files/old; c volume backup s_rows")?;
+        node.ok("c exec s_db touch /rows/new /files/new; c volume restore s_rows")?;
+        node.fails("c exec s_db ls /files/new", "No such file")?;
+        node.prints_soon("c volume ls", "/srv/files.aside-")?;
+        node.prints_soon("c status", "a copy of folder /srv/files is set aside")?;
+
+        node.ok("c volume restore $(c volume ls -q | grep s_rows.aside)")?;
+        node.ok("c exec s_db ls /rows/new /files/new").map(drop)
+    });
+}

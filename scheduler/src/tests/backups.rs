@@ -101,6 +101,35 @@ fn each_due_time_runs_once_and_missed_ones_count_as_one() {
     assert!(without.runs.is_empty() && without.next.is_none());
 }
 
+fn deletes_at(cluster: &mut TestCluster, ms: u64) -> bool {
+    due_at(cluster, ms)
+        .runs
+        .pop_first()
+        .expect("no run is due")
+        .1
+        .applies_retention
+}
+
+#[test]
+fn a_changed_policy_deletes_nothing_before_its_next_due_time() {
+    let (mut cluster, _) = shop();
+    run_at(&mut cluster, HOUR, true);
+    // The new schedule has a due time between the last backup and the deploy.
+    let mut policy = hourly();
+    policy.backup.as_mut().unwrap().schedule = Schedule::new("15 * * * *", "").unwrap();
+    let deployed_ms = HOUR + HOUR / 2;
+    cluster.now = Timestamp(0).plus_ms(deployed_ms);
+    deploy(&mut cluster, &[("data", policy)]);
+    assert!(!deletes_at(&mut cluster, deployed_ms));
+    run_at(&mut cluster, deployed_ms, true);
+    assert!(deletes_at(&mut cluster, deployed_ms + HOUR));
+
+    // A lower `keep` frees a full repository at once.
+    run_at(&mut cluster, deployed_ms + HOUR, false);
+    deploy(&mut cluster, &[("data", hourly())]);
+    assert!(deletes_at(&mut cluster, deployed_ms + HOUR + 60_000));
+}
+
 #[test]
 fn a_failure_is_repeated_later_and_later_or_at_once_after_a_deploy() {
     let (mut cluster, _) = shop();

@@ -45,20 +45,6 @@ pub fn current_copies<'v>(
     copies.iter().map(|copy| (name(copy), *copy)).collect()
 }
 
-/// Returns true if a policy gets a backup at once, to prove that it works. One with only another retention waits for its
-/// schedule, which leaves the user time to undo a mistake.
-fn needs_trial(policy: &BackupPolicy, tried: Option<&BackupPolicy>) -> bool {
-    let Some(tried) = tried else { return true };
-    let mut compared = BackupPolicy {
-        keep: tried.keep,
-        ..policy.clone()
-    };
-    if policy.point_in_time_ms.is_some() && policy.point_in_time_ms < tried.point_in_time_ms {
-        compared.point_in_time_ms = tried.point_in_time_ms;
-    }
-    compared != *tried
-}
-
 /// Returns the services that write to a volume or folder.
 #[must_use]
 pub fn writers<'a>(observed: &Observed<'a>, name: &str) -> Vec<&'a Service> {
@@ -371,6 +357,8 @@ pub struct Scheduled<'o> {
     handled: Timestamp,
     /// Last change of the policy or of its repository, which may have ended a failure.
     changed_at: Timestamp,
+    /// Time of the deploy that has set the policy.
+    deployed_at: Timestamp,
     /// Due time of the first backup with this policy or archive, unless that has succeeded or the services don't work yet.
     first_at: Option<Timestamp>,
 }
@@ -397,6 +385,16 @@ impl Scheduled<'_> {
             .into_iter()
             .chain(self.first_at)
             .min()
+    }
+
+    /// Returns true if a backup at this time may delete older ones. After a deploy, that waits for the schedule, so that the user
+    /// can undo a mistake. A scheduled backup that has failed doesn't wait, because its repository may be full.
+    fn applies_retention(&self, now: Timestamp) -> bool {
+        let due = self.policy.schedule.due(self.handled, now);
+        let has_failed_before_change = self
+            .failure()
+            .is_some_and(|failure| failure.at <= self.deployed_at);
+        due.is_some_and(|due| due > self.deployed_at || has_failed_before_change)
     }
 
     /// Returns true if a due time has been open for long.
@@ -486,7 +484,7 @@ pub fn scheduled<'o>(
             let record = volume.backups_of(&copy);
             let handled = record.and_then(|record| record.due).unwrap_or(deployed_at);
             let is_new = observed.place.is_some()
-                && record.is_none_or(|record| needs_trial(policy, record.tried.as_ref()));
+                && record.is_none_or(|record| record.tried.as_ref() != Some(policy));
             // A backup before the database has its slot would be no base.
             let awaits_slot = policy.point_in_time_ms.is_some()
                 && super::archives::is_starting(state, observed, volume, *node);
@@ -501,6 +499,7 @@ pub fn scheduled<'o>(
                 node: *node,
                 policy,
                 handled: handled.or_long_ago(now),
+deployed_at,
                 changed_at: changed_at.max(deployed_at),
                 first_at: match is_new {
                     true => works_at.map(|at| at.max(deployed_at).max(base_due.unwrap_or(at))),
@@ -522,6 +521,8 @@ pub struct Run {
     pub serves: BTreeSet<String>,
     /// The policy.
     pub policy: BackupPolicy,
+    /// The run deletes the backups that the policy doesn't keep.
+    pub applies_retention: bool,
 }
 
 /// Scheduled backups at one time.
@@ -580,6 +581,7 @@ pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
                 due,
                 serves,
                 policy,
+                applies_retention: copy.applies_retention(now),
             };
             found.runs.insert((first, copy.node), run);
         }
@@ -665,30 +667,4 @@ pub fn note_failure(
         })
     };
     served.filter_map(note).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api::model::BackupKeep;
-
-    #[test]
-    fn a_policy_that_only_keeps_less_waits_for_its_schedule() {
-        let tried = BackupPolicy {
-            point_in_time_ms: Some(7_000),
-            ..BackupPolicy::default()
-        };
-        let mut policy = BackupPolicy {
-            keep: Some(BackupKeep {
-                last: 1,
-                ..BackupKeep::default()
-            }),
-            point_in_time_ms: Some(2_000),
-            ..tried.clone()
-        };
-        assert!(!needs_trial(&policy, Some(&tried)));
-        assert!(needs_trial(&policy, None));
-        policy.repository = "other".into();
-        assert!(needs_trial(&policy, Some(&tried)));
-    }
 }

@@ -59,6 +59,7 @@ pub(super) fn asked(
         due: now,
         serves,
         policy,
+        applies_retention: false,
     });
     Ok(backup)
 }

@@ -447,6 +447,7 @@ fn a_shared_backup_is_not_in_the_series_of_one_of_its_volumes() {
             due: NOW,
             serves: names.iter().map(|name| (*name).to_owned()).collect(),
             policy: hourly("near").unwrap(),
+            applies_retention: true,
         };
         let backup = Backup::scheduled(&state, ("data", NodeId(1)), &run);
         backup.unwrap().request.series

@@ -56,7 +56,7 @@ fn each_way_to_keep_less_stops_a_commit_and_warns_a_user_once() {
         (
             keeping(30, "@daily"),
             keeping(1, "@daily"),
-            "(last: 1 instead of 30), so its next backup to offsite deletes up to 29 snapshots",
+            "(last: 1 instead of 30), so its next scheduled backup to offsite deletes up to 29 snapshots",
         ),
         (
             keeping(0, "@daily"),

@@ -109,7 +109,7 @@ fn fewer_snapshots(old: &BackupPolicy, new: &BackupPolicy) -> Option<String> {
     let Some(old_rules) = rules(old) else {
         let kept = snapshots(new_rules.iter().map(|rule| rule.count).sum());
         return Some(format!(
-            "keeps at most {kept} instead of all, so its next backup to {repository} deletes any others"
+            "keeps at most {kept} instead of all, so its next scheduled backup to {repository} deletes any others"
         ));
     };
     let mut lowered = Vec::new();
@@ -128,7 +128,7 @@ fn fewer_snapshots(old: &BackupPolicy, new: &BackupPolicy) -> Option<String> {
         return None;
     }
     Some(format!(
-        "keeps fewer snapshots ({}), so its next backup to {repository} deletes up to {}",
+        "keeps fewer snapshots ({}), so its next scheduled backup to {repository} deletes up to {}",
         lowered.join(", "),
         snapshots(deleted)
     ))
@@ -177,7 +177,7 @@ fn shorter_window(old: &BackupPolicy, new: &BackupPolicy) -> Option<String> {
     let new_ms = new.point_in_time_ms?;
     (new_ms < old_ms).then(|| {
         format!(
-            "has a recovery window of {} instead of {}, so its next backup to {} deletes the older WAL",
+            "has a recovery window of {} instead of {}, so its next scheduled backup to {} deletes the older WAL",
             duration(new_ms),
             duration(old_ms),
             old.repository

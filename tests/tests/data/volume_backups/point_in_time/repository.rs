@@ -80,14 +80,17 @@ fn keep_spares_the_window_and_the_older_log_expires() {
     in_lab(1, |[node]| {
         let db = Database::with_folder(node)?;
         let (time, first) = (db.insert(1)?, node.ok("c volume snapshots -q")?);
-        // Each change of the policy takes a scheduled backup.
+        // Each change of the policy takes a backup at once, but only that of its due time deletes others.
         let change = |window: &str| -> Result<String> {
             let last = "c volume ls --format json | jq -r '.[] | select(.name == \"s_db\").nodes[0].backup.snapshot'";
             let before = node.ok(last)?;
-            node.deploy(&file(&format!(
-                "point_in_time: {window}, keep: {{last: 1}}"
-            )))?;
+            let soon = node.ok("date -ud '30 seconds' '+%-S %-M %-H * * *'")?;
+            let text = file(&format!("point_in_time: {window}, keep: {{last: 1}}"));
+            node.deploy(&text.replace("0 3 29 2 *", &soon))?;
             node.prints_soon(&format!("test $({last}) != {before}"), "")?;
+            let trial = node.ok(last)?;
+            node.prints("c volume snapshots -q", &first)?;
+            node.prints_soon(&format!("test $({last}) != {trial}"), "")?;
             node.ok("c volume snapshots -q")
         };
         contains(&change("1h")?, &[&first])?;

@@ -54,8 +54,9 @@ pub(super) async fn run(
         (None, None) => save(node, &link, (&request, options), reporter, &mut saved).await,
     };
     // The next attempt gets the space of the snapshots that the policy no longer keeps, and of this one's data.
-    if made.is_err()
+    if let Err(failure) = &made
         && link.has_storage_failed()
+        && (!request.spares_earlier || is_full(failure, &link))
         && let Some(forget) = retention(&request, &earlier, None)
         && let Err(status) = link.run(forget, reporter).await
     {
@@ -71,7 +72,9 @@ pub(super) async fn run(
             .warnings
             .extend(folded.err().map(|status| status.message().to_owned()));
     }
-    if let Some(forget) = retention(&request, &earlier, Some(&snapshot)) {
+    if !request.spares_earlier
+        && let Some(forget) = retention(&request, &earlier, Some(&snapshot))
+    {
         match link.run(forget, reporter).await {
             Ok(forgotten) => {
                 let held = forgotten.held.iter();
@@ -91,11 +94,15 @@ pub(super) async fn run(
     Ok(saved)
 }
 
+fn is_full(failure: &Status, link: &Link) -> bool {
+    rpc::messages::of_status(failure).advice() == Remedy::FreeSpace.cure(&link.name)
+}
+
 /// Adapts the cure for a full repository to a series. Only scheduled backups follow `keep`, and the last one stays.
 fn with_cure(status: Status, link: &Link, earlier: &[Snapshot]) -> Status {
     let oldest = earlier.iter().min_by_key(|it| (it.place(), it.time));
     let problem = rpc::messages::of_status(&status);
-    if problem.advice() != Remedy::FreeSpace.cure(&link.name) {
+    if !is_full(&status, link) {
         return status;
     }
     let cure = match oldest

@@ -124,10 +124,23 @@ fn a_changed_policy_deletes_nothing_before_its_next_due_time() {
     run_at(&mut cluster, deployed_ms, true);
     assert!(deletes_at(&mut cluster, deployed_ms + HOUR));
 
-    // A lower `keep` frees a full repository at once.
+    // The next attempt of a failed backup waits too.
     run_at(&mut cluster, deployed_ms + HOUR, false);
     deploy(&mut cluster, &[("data", hourly())]);
-    assert!(deletes_at(&mut cluster, deployed_ms + HOUR + 60_000));
+    assert!(!deletes_at(&mut cluster, deployed_ms + HOUR + 60_000));
+}
+
+#[test]
+fn another_keep_takes_no_backup() {
+    let (mut cluster, _) = shop();
+    run_at(&mut cluster, HOUR, true);
+    let mut policy = hourly();
+    policy.backup.as_mut().unwrap().keep = Some(BackupKeep {
+        last: 1,
+        ..BackupKeep::default()
+    });
+    deploy(&mut cluster, &[("data", policy)]);
+    assert!(due_at(&mut cluster, 2 * HOUR - 1).runs.is_empty());
 }
 
 #[test]

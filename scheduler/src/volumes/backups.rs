@@ -45,6 +45,20 @@ pub fn current_copies<'v>(
     copies.iter().map(|copy| (name(copy), *copy)).collect()
 }
 
+/// Returns true if a policy gets a backup at once, to prove that it works. Another retention needs no proof, and that backup
+/// would displace an older one.
+fn needs_trial(policy: &BackupPolicy, tried: Option<&BackupPolicy>) -> bool {
+    let Some(tried) = tried else { return true };
+    let mut compared = BackupPolicy {
+        keep: tried.keep,
+        ..policy.clone()
+    };
+    if policy.point_in_time_ms.is_some() && policy.point_in_time_ms < tried.point_in_time_ms {
+        compared.point_in_time_ms = tried.point_in_time_ms;
+    }
+    compared != *tried
+}
+
 /// Returns the services that write to a volume or folder.
 #[must_use]
 pub fn writers<'a>(observed: &Observed<'a>, name: &str) -> Vec<&'a Service> {
@@ -388,13 +402,10 @@ impl Scheduled<'_> {
     }
 
     /// Returns true if a backup at this time may delete older ones. After a deploy, that waits for the schedule, so that the user
-    /// can undo a mistake. A scheduled backup that has failed doesn't wait, because its repository may be full.
+    /// can undo a mistake.
     fn applies_retention(&self, now: Timestamp) -> bool {
         let due = self.policy.schedule.due(self.handled, now);
-        let has_failed_before_change = self
-            .failure()
-            .is_some_and(|failure| failure.at <= self.deployed_at);
-        due.is_some_and(|due| due > self.deployed_at || has_failed_before_change)
+        due.is_some_and(|due| due > self.deployed_at)
     }
 
     /// Returns true if a due time has been open for long.
@@ -484,7 +495,7 @@ pub fn scheduled<'o>(
             let record = volume.backups_of(&copy);
             let handled = record.and_then(|record| record.due).unwrap_or(deployed_at);
             let is_new = observed.place.is_some()
-                && record.is_none_or(|record| record.tried.as_ref() != Some(policy));
+                && record.is_none_or(|record| needs_trial(policy, record.tried.as_ref()));
             // A backup before the database has its slot would be no base.
             let awaits_slot = policy.point_in_time_ms.is_some()
                 && super::archives::is_starting(state, observed, volume, *node);
@@ -499,7 +510,7 @@ pub fn scheduled<'o>(
                 node: *node,
                 policy,
                 handled: handled.or_long_ago(now),
-deployed_at,
+                deployed_at,
                 changed_at: changed_at.max(deployed_at),
                 first_at: match is_new {
                     true => works_at.map(|at| at.max(deployed_at).max(base_due.unwrap_or(at))),

@@ -31,15 +31,6 @@ pub(crate) struct Backup {
     notes: Vec<String>,
 }
 
-/// Returns the recovery window of the policy with which a volume was last backed up.
-fn last_window_ms(state: &State, name: &str) -> Option<u64> {
-    let records = &state.volumes().get(name)?.backups;
-    records
-        .iter()
-        .filter_map(|record| record.tried.as_ref()?.point_in_time_ms)
-        .max()
-}
-
 impl Backup {
     /// Returns the backup of a scheduled run.
     pub fn scheduled(state: &State, place: (&str, NodeId), run: &Run) -> Result<Self, Refusal> {
@@ -51,15 +42,8 @@ impl Backup {
         (backup.request.series).extend(others.map(|name| format!("+{name}")));
         backup.request.series += &series_suffix(state);
         backup.request.due = Some(run.due.0);
-        if run.applies_retention {
-            backup.request.keep = policy.keep.as_ref().map(Into::into);
-        } else {
-            for part in &mut backup.request.archived {
-                part.window_ms = part
-                    .window_ms
-                    .max(last_window_ms(state, &part.name).unwrap_or(0));
-            }
-        }
+        backup.request.keep = policy.keep.as_ref().map(Into::into);
+        backup.request.spares_earlier = !run.applies_retention;
         backup.request.time_zone = policy.schedule.time_zone.clone();
         backup.serves = Some(run.clone());
         Ok(backup)

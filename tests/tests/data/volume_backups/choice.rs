@@ -47,7 +47,7 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
         ))?;
         let dump = |count| {
             file(&format!(
-                "schedule: '@yearly', keep: {{last: {count}}}, dump: 'echo header; cat /data/table || true'"
+                "schedule: '@yearly', keep: {{last: {count}}}, dump: 'echo header; cat /data/table || true {count}'"
             ))
         };
         manager.deploy(&dump(2))?;

@@ -253,13 +253,13 @@ async fn remove(client: &Client, request: RemoveVolumeRequest, force: bool) -> R
     progress.finish();
     match removed {
         Ok(reply) => output::line(&name).map(|()| bin::explain(&name, reply.get_ref())),
-        Err(status) if force && status.code() == tonic::Code::NotFound => Ok(()),
         Err(status) if status.code() == tonic::Code::NotFound && name.contains('/') => {
             bail!(message!(
                 "{name} is a path, and this command removes only volumes";
                 "delete a folder on its node, once no service mounts it"
             ))
         }
+        Err(status) if force && status.code() == tonic::Code::NotFound => Ok(()),
         Err(status) => Err(status.into()),
     }
 }

@@ -57,6 +57,10 @@ impl Archive {
             for entry in entries {
                 let (name, kind) = (folder.join(entry.file_name()), entry.file_type()?);
                 let text = name.to_string_lossy();
+                // No .dockerignore knows the name that a restore gives to a data folder.
+                if kind.is_dir() && api::model::aside_origin(&text).is_some() {
+                    continue;
+                }
                 let is_included = !self.ignore.excludes(&text);
                 if is_included {
                     let above = folder.ancestors().filter(|dir| unsent.remove(*dir));

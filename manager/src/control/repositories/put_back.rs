@@ -252,6 +252,16 @@ pub fn begin(
             )
         }));
     }
+    // A node reports no former data of the folders of a removed stack.
+    for folder in observed.volumes.keys().filter(|name| is_folder(name)) {
+        let is_unknown = !known.paths.contains_key(folder) && !sources.contains_key(folder);
+        if is_unknown && !is_alone && !is_in_bin && planner.are_tied(origin, folder) {
+            notes.push(warning!(
+                "folder {folder} keeps its present data";
+                "if node {host} has a {folder}.aside-TIME of the same restore, put that back too"
+            ));
+        }
+    }
     notes.extend(unnamed_slot(origin).and_then(|slot| left_files(state, slot, node, &sources)));
     let instant = VolumeSnapshot {
         at: at.0,

@@ -27,7 +27,10 @@ const LIST_BOUND: Duration = Duration::from_secs(10);
 const REMOVE_BOUND: Duration = Duration::from_secs(600);
 
 /// User of a copy that was set aside. With it, the prunes of earlier releases keep the copy too.
-fn aside_user() -> String {
+fn aside_user(name: &str) -> String {
+    if is_folder(name) {
+        return "set aside until you delete it on its node".to_owned();
+    }
     format!("set aside until {}", Command::any_volume_rm())
 }
 
@@ -321,7 +324,7 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             .collect();
         row.users.sort();
         if row.users.is_empty() && aside_origin(name).is_some() {
-            row.users.push(aside_user());
+            row.users.push(aside_user(name));
             row.condition = "set-aside".into();
             continue;
         }
@@ -507,7 +510,7 @@ fn holder<'a>(name: &str, listed: &'a ListVolumesReply) -> Result<&'a VolumeRow,
             "give it up with {command}" => volume_forget(None, &name)
         )));
     }
-    if holder.users.iter().any(|user| *user != aside_user()) {
+    if holder.users.iter().any(|user| *user != aside_user(name)) {
         return Err(Refusal::first(message!(
             "volume {name} on node {} is in use by {}", holder.node, holder.users.join(", ");
             "remove the service first, for example with {command}" => any_stack_rm()

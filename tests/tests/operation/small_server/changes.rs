@@ -99,6 +99,10 @@ volumes: {rows: {x-backup: {to: spare, schedule: '@yearly', binds: true}}}",
         node.fails("c exec s_db ls /files/new", "No such file")?;
         node.prints_soon("c volume ls", "/srv/files.aside-")?;
         node.prints_soon("c status", "a copy of folder /srv/files is set aside")?;
+        node.ok(
+            "mkdir app; cp -r files.aside-* app
+            printf 'FROM busybox:1\\nCOPY . /app\\nRUN ! ls /app/files*' >app/Dockerfile; c build app",
+        )?;
 
         node.ok("c volume restore $(c volume ls -q | grep s_rows.aside)")?;
         node.ok("c exec s_db ls /rows/new /files/new").map(drop)

@@ -31,7 +31,6 @@ type VipChanges = Vec<(TaskId, Arc<VipChange>)>;
 impl State {
     /// Changes the node from its actual to the desired state. Returns the changes that failed.
     pub async fn apply_diff(&mut self, desired: &NodeState) -> Vec<Error> {
-        self.open_networks(desired).await;
         let mut errors = Vec::new();
         let mut vips = Vec::new();
         // Connections into tasks' namespaces, opened when the first change needs one.
@@ -85,7 +84,7 @@ impl State {
     }
 
     /// Opens desired networks that an earlier daemon created, and reads their state.
-    async fn open_networks(&mut self, desired: &NodeState) {
+    pub async fn open_networks(&mut self, desired: &NodeState) {
         for vni in desired.networks.keys() {
             if self.networks.contains_key(vni) {
                 continue;

@@ -15,6 +15,8 @@ impl State {
         let mut desired = plan::desired(&self.context.params, &self.view, self.locals());
         let guests = self.plan_guests(&mut desired);
         let proxy = self.plan_proxy(&mut desired);
+        // The proxy or a guest may be the first to need a network, whose ports belong to tasks that are not adopted yet.
+        self.open_networks(&desired).await;
         plan::keep_inherited(&mut desired, &self.inherited);
         let tunnel = self.prepare_tunnel(&desired).await;
         let guarded = self.reconcile_guards(&desired).await;

@@ -54,6 +54,20 @@ fn no_request_fails_during_updates_restarts_and_upgrades() {
     });
 }
 
+#[test]
+fn a_task_behind_a_route_keeps_its_link_while_the_daemon_restarts() {
+    in_lab(1, |[node]| {
+        deploy(node, &STACK.replace("node2", "node1"))?;
+        let read_link = "c exec s_web cat /sys/class/net/eth0/ifindex";
+        let link = node.ok(read_link)?;
+        node.0.stop()?;
+        node.0.start()?;
+        node.prints_soon(read_link, "")?;
+        ensure!(node.ok(read_link)? == link, "the link was created again");
+        Ok(())
+    });
+}
+
 /// Requests wait while the service has no task, unless their route has no time for that.
 fn no_replicas(manager: Shell<'_>, client: &Client) -> Result<()> {
     manager.ok("c service scale s_web=0")?;

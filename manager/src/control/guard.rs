@@ -68,7 +68,7 @@ impl Verdict {
         changes.sort_by_key(|it| !self.is_surprising(it));
         let changes = changes.into_iter().map(|it| match self.is_surprising(it) {
             true if it.kind == Kind::Deleted && self.has_bin => warning!("{}, and stay in the bin for two days", it.text; "to bring them back, see {command}" => volume_ls_bin()),
-            true if it.kind == Kind::LessRetention => warning!("{}", it.text; "to undo this, deploy the former x-backup before its schedule is due, because a rollback doesn't restore it"),
+            true if it.kind == Kind::LessRetention => warning!("{}", it.text; "to undo this, deploy the former x-backup before its schedule is due or the repository is full. A rollback doesn't restore it"),
             true => warning!("{}", it.text),
             false => it.text.as_str().into(),
         });

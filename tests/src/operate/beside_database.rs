@@ -5,7 +5,7 @@ use std::process::Stdio;
 use anyhow::{Result, ensure};
 
 use super::{
-    cluster::{Cluster, clusterctl, poll},
+    cluster::{Cluster, poll},
     stack::Store,
     step::Place,
 };
@@ -41,11 +41,13 @@ pub fn end_exec(cluster: &mut Cluster<'_>) -> Result<()> {
 
 fn wait_for_sleep(cluster: &Cluster<'_>, is_running: bool) -> Result<()> {
     poll("the child of the shell has started or ended", || {
-        let processes = clusterctl(
-            cluster.entry(),
-            &format!("exec {} ps -o comm", Store::Db.name()),
-        )?;
-        ensure!(processes.checked()?.stdout.contains("sleep") == is_running);
+        // Most images of PostgreSQL have no `ps`.
+        let list = "cat /proc/[0-9]*/comm; true";
+        let processes =
+            cluster
+                .entry()
+                .run_ok(["clusterctl", "exec", &Store::Db.name(), "sh", "-c", list])?;
+        ensure!(processes.contains("sleep") == is_running);
         Ok(())
     })
 }

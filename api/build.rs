@@ -1,5 +1,7 @@
 //! Compiles the protobuf files without `protoc`.
 
+mod stubs;
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "objects",
@@ -31,11 +33,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
-    tonic_prost_build::configure()
-        .bytes(".")
-        .btree_map(".")
-        .skip_debug(["clusterd.v1.PayloadData", "clusterd.v1.RegistryAuth"])
-        .skip_debug(["clusterd.v1.RepositorySecrets", "clusterd.v1.Confidential"])
+    prost_build::Config::new()
+        .service_generator(Box::<stubs::Stubs>::default())
+        .bytes(["."])
+        .btree_map(["."])
+        .skip_debug([
+            "clusterd.v1.PayloadData",
+            "clusterd.v1.RegistryAuth",
+            "clusterd.v1.RepositorySecrets",
+            "clusterd.v1.Confidential",
+        ])
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

@@ -3,6 +3,7 @@
 //! `project-files/DIGEST` has the uploaded archive, and one unpacked copy for each path that it stands in for.
 
 use crate::volumes::{Volumes, name_for, path_kinds};
+use api::Streaming;
 use api::model::{
     Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, PathKind, is_project_digest,
 };
@@ -10,14 +11,13 @@ use api::proto::control_client::ControlClient;
 use api::proto::{DataChunk, FilesRequest};
 use distribution::Fetcher;
 use rpc::chunks::{ChunkReader, status_of};
-use rpc::proxy::ForwardService;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tokio::sync::Mutex;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use volume_data::archive;
 
 /// Name of the folder below the state folder.
@@ -54,7 +54,7 @@ impl ProjectFiles {
     }
 
     /// Returns a client of the leader.
-    pub fn leader(&self) -> Result<ControlClient<ForwardService>, Status> {
+    pub fn leader(&self) -> Result<ControlClient, Status> {
         let cluster = self
             .images
             .cluster()

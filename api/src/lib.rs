@@ -37,6 +37,7 @@ pub mod text;
 pub mod wire;
 pub mod yaml;
 
+pub use grpc::Streaming;
 pub use message::{advice, earlier, message, warning};
 
 /// Returns true if a historic bug is active. Without the feature `sabotage`, it is the constant `false`.

@@ -30,24 +30,24 @@ pub struct Client {
 
 impl Client {
     /// Returns a client for the cluster's API, which a manager serves.
-    pub fn control(&self) -> ControlClient<InterceptedService<NoticeChannel, StaleHeader>> {
-        ControlClient::with_interceptor(
+    pub fn control(&self) -> ControlClient {
+        ControlClient::new(InterceptedService::new(
             NoticeChannel {
                 channel: self.channel.clone(),
                 is_patient: false,
             },
             StaleHeader(self.stale),
-        )
+        ))
         .max_decoding_message_size(MESSAGE_LIMIT)
     }
 
     /// Returns a client for uploads and other calls that take long and show their own progress.
-    pub fn uploads(&self) -> ControlClient<InterceptedService<NoticeChannel, StaleHeader>> {
+    pub fn uploads(&self) -> ControlClient {
         let channel = NoticeChannel {
             channel: self.channel.clone(),
             is_patient: true,
         };
-        ControlClient::with_interceptor(channel, StaleHeader(self.stale))
+        ControlClient::new(InterceptedService::new(channel, StaleHeader(self.stale)))
     }
 
     /// Returns a client for the Docker API of a node, or of this node.
@@ -69,7 +69,7 @@ impl Client {
     }
 
     /// Returns a client for the API of this node's own clusterd.
-    pub fn daemon(&self) -> DaemonClient<Channel> {
+    pub fn daemon(&self) -> DaemonClient {
         DaemonClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_LIMIT)
     }
 }

@@ -1,6 +1,7 @@
 //! The two ways to the dashboard: calls of `clusterctl dashboard`, and the listener of its route.
 
 use ::dashboard::Dashboard;
+use api::Streaming;
 use api::model::Role;
 use api::proto::{DaemonInfo, DashboardData};
 use futures_util::stream::{BoxStream, StreamExt};
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 /// Largest piece of the output, in bytes.
 const PIECE_MAX: usize = 64 << 10;

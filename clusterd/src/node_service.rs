@@ -4,17 +4,17 @@
 use crate::checks::{self, Ports};
 use crate::{address, tunnel};
 use agent::{KnownManagers, PathTester};
-use api::proto::machine_server;
+use api::Streaming;
 use api::proto::{
     ExamineRequest, MachineFacts, NoteManagersReply, NoteManagersRequest, ProbeReport,
-    ProbeRequest, SetAddressReply, SetAddressRequest, TunnelData,
+    ProbeRequest, SetAddressReply, SetAddressRequest, TunnelData, machine_server,
 };
 use futures_util::stream::BoxStream;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// Maximum number of managers in one message.
 const MANAGERS_MAX: usize = 64;

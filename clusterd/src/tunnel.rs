@@ -1,5 +1,6 @@
 //! End of a tunnel: connects the two streams of a call to this node's Docker API.
 
+use api::Streaming;
 use api::proto::TunnelData;
 use docker_api::Parts;
 use futures_util::stream::{BoxStream, StreamExt};
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 /// Largest piece of the output, in bytes.
 const PIECE_MAX: usize = 64 << 10;

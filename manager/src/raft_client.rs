@@ -14,11 +14,11 @@ use tonic::{Request, Status};
 const KEY: &str = "clusterd-manager-version";
 
 /// Client for another manager that sends the version with each call.
-pub type Client = RaftClient<InterceptedService<Channel, AddVersion>>;
+pub type Client = RaftClient;
 
 /// Returns a client on this connection.
 pub fn client(channel: Channel) -> Client {
-    RaftClient::with_interceptor(channel, AddVersion)
+    RaftClient::new(InterceptedService::new(channel, AddVersion))
         .max_decoding_message_size(MESSAGE_MAX)
         .max_encoding_message_size(MESSAGE_MAX)
 }

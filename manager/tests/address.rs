@@ -149,7 +149,7 @@ impl Machine for Ear {
 
     async fn tunnel(
         &self,
-        _: tonic::Request<tonic::Streaming<api::proto::TunnelData>>,
+        _: tonic::Request<api::Streaming<api::proto::TunnelData>>,
     ) -> Result<tonic::Response<Self::TunnelStream>, tonic::Status> {
         Err(tonic::Status::unimplemented("this test opens no tunnel"))
     }

@@ -1,6 +1,7 @@
 //! A worker can neither start a diagnosis nor direct its probes.
 
 use crate::common::{TestManager, TestWorker, refused};
+use api::Streaming;
 use api::model::ClusterSpec;
 use api::proto::machine_client::MachineClient;
 use api::proto::machine_server::{Machine, MachineServer};
@@ -8,7 +9,7 @@ use api::proto::*;
 use tokio::sync::mpsc;
 use tonic::codegen::BoxStream;
 use tonic::service::Routes;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 type Reply<T> = Result<Response<T>, Status>;
 

@@ -1,6 +1,7 @@
 //! Log entries between managers: many requests on one call.
 
 use crate::common::{TestManager, eventually, refused};
+use api::Streaming;
 use api::model::ClusterSpec;
 use api::proto::append_entries_reply::Result as Answer;
 use api::proto::raft_client::RaftClient;
@@ -11,7 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Streaming};
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Code, Request};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -73,7 +75,7 @@ async fn calls_from_a_manager_of_another_version_are_refused() {
         Ok(request)
     };
     let channel = second.dialer.node(&first.addr, first.id);
-    let mut raft = RaftClient::with_interceptor(channel, newer);
+    let mut raft = RaftClient::new(InterceptedService::new(channel, newer));
     let (vote, append) = (VoteRequest::default(), AppendEntriesRequest::default());
     let snapshot = stream::iter([SnapshotChunk::default()]);
     for (call, (code, text)) in [

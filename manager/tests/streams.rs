@@ -1,18 +1,18 @@
 //! Logs and exec across nodes with scripted agents.
 
 use crate::common::{TestManager, TestWorker, description, refused};
-use api::convert;
 use api::model::{ClusterSpec, ServiceMode};
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::agent_server::{self, AgentServer};
 use api::proto::manager_message::Message as ToAgent;
 use api::proto::*;
+use api::{Streaming, convert};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 /// Agent whose tasks have logged lines at these times, and whose processes echo their input.
 #[derive(Clone)]

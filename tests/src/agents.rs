@@ -42,7 +42,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const ADDRESSES: u32 = 0xc612_0000;
 
 /// Client of the service that issues certificates.
-type Ca = CaClient<tonic::transport::Channel>;
+type Ca = CaClient;
 
 struct Agent {
     hello: Hello,

@@ -2,6 +2,7 @@
 
 use crate::peer::Peer;
 use crate::wire::received_auth;
+use api::Streaming;
 use api::model::PinnedImage;
 use api::proto::{ImageLocation, LocateImageRequest, control_client::ControlClient};
 use images::Auth;
@@ -9,7 +10,7 @@ use rpc::dialer::Dialer;
 use rpc::proxy::Upstream;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Time after which a node continues without a leader.
 const LEADER_BOUND: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use images::{Chunks, Digest, Error, ImageId, LayerSource, ProgressFn, Result, Store};
 use rpc::dialer::{Dialer, Lane};
 use std::time::Duration;
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 /// Time without data after which a node counts as failed.
 const READ_BOUND: Duration = Duration::from_secs(30);
@@ -17,7 +17,7 @@ const MESSAGE_LIMIT: usize = 9 << 20;
 /// Node that has an image.
 pub(crate) struct Peer {
     pub hostname: String,
-    client: ImagesClient<Channel>,
+    client: ImagesClient,
 }
 
 impl Peer {

@@ -4,6 +4,7 @@
 use super::exec::{OutputSender, message_of, terminal_size};
 use crate::attach_requests::AttachRequest;
 use crate::node_context::NodeContext;
+use api::Streaming;
 use api::model::TaskId;
 use api::proto::ExecInput;
 use api::proto::exec_input::Input;
@@ -11,7 +12,6 @@ use api::proto::exec_output::Output;
 use runtime::logs::Stream;
 use runtime::{AttachedInput, AttachedOutput, Attachment, Runtime, Signal, TerminalSize};
 use tokio::sync::oneshot;
-use tonic::Streaming;
 
 /// Lets the task start, and returns once its container runs.
 pub(super) async fn start(

@@ -3,6 +3,7 @@
 use super::attach;
 use crate::node_context::NodeContext;
 use crate::task_dir::TaskDir;
+use api::Streaming;
 use api::model::{IdError, TaskId};
 use api::proto::exec_input::Input;
 use api::proto::exec_output::Output;
@@ -13,7 +14,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Number of output messages that are queued for the caller.
 const QUEUE_LEN: usize = 64;

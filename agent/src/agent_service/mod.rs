@@ -10,16 +10,16 @@ mod volumes;
 pub use exec::exec_user;
 
 use crate::node_context::NodeContext;
+use api::Streaming;
 use api::log_filter::FILTERED_HEADER;
-use api::proto::agent_server;
 use api::proto::{
     AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
     ExecOutput, InspectProxyRequest, ListLogsReply, ListLogsRequest, LogRecord, ProxyLog,
-    ProxyLogRequest, ProxyState, RemoveVolumeReply, TryPortsReply, TryPortsRequest,
+    ProxyLogRequest, ProxyState, RemoveVolumeReply, TryPortsReply, TryPortsRequest, agent_server,
 };
 use std::pin::Pin;
 use std::sync::Arc;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 type ResponseStream<T> = Pin<Box<dyn futures_util::Stream<Item = Result<T, Status>> + Send>>;
 

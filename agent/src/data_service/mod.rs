@@ -7,6 +7,7 @@ mod transfer;
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::VolumeRecord;
+use api::Streaming;
 use api::convert::{self, ConvertError};
 use api::model::TaskId;
 use api::proto::data_server::Data;
@@ -17,7 +18,7 @@ use api::proto::{
 };
 use rpc::chunks::{self, ChunkReader, Chunks};
 use std::sync::Arc;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 type Reply<T> = Result<Response<T>, Status>;
 

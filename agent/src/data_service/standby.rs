@@ -10,6 +10,7 @@ use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::instant::{Options, Snapshot, Source};
 use crate::volumes::standby::{Arrival, Instant};
+use api::Streaming;
 use api::convert::{self, id_bytes};
 use api::model::{CopyId, NodeId, StandbyPolicy, Timestamp};
 use api::proto::data_client::DataClient;
@@ -30,7 +31,7 @@ use tokio::sync::mpsc;
 use tokio::time::{self, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 use volume_data::Progress;
 
 /// Name of the local copies that rounds are sent from.

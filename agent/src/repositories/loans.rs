@@ -8,10 +8,10 @@
 
 use super::invalid;
 use crate::node_context::NodeContext;
-use api::convert;
 use api::model::NodeId;
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{DataChunk, Done, FolderLoan};
+use api::{Streaming, convert};
 use bytes::BytesMut;
 use futures_util::stream;
 use repository::{Location, relay};
@@ -29,8 +29,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 /// Time for which a loan outlasts its call, so that a cancelled process can remove its lock.
 const GRACE: Duration = Duration::from_secs(6);
@@ -151,7 +150,7 @@ pub(super) fn borrow(node: &NodeContext, loan: FolderLoan) -> Result<Borrowed, S
 }
 
 /// Passes one connection on to the lender. The process notices a failure by the end of its connection.
-async fn forward(mut lender: RepositoriesClient<Channel>, loan: String, stream: UnixStream) {
+async fn forward(mut lender: RepositoriesClient, loan: String, stream: UnixStream) {
     let (input, mut output) = stream.into_split();
     let sent = stream::unfold(input, |mut input| async {
         let mut data = BytesMut::with_capacity(CHUNK_BYTES);

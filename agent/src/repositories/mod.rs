@@ -23,6 +23,7 @@ pub use state::StateSnapshot;
 
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
+use api::Streaming;
 use api::proto::repositories_server::Repositories;
 use api::proto::{
     ArchiveRequest, CheckRequest, CheckedRepository, DataChunk, Done, FillRequest,
@@ -41,7 +42,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::time::sleep;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 type Reply<T> = Result<Response<T>, Status>;
 type Reports = ReceiverStream<Result<RepositoryReport, Status>>;

@@ -8,11 +8,11 @@ use super::link::{Link, Reporter};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::{self, blocking};
-use api::message;
 use api::model::{
     ContainerSpec, Repository, Timestamp, is_project_digest, series_restored_at, short_snapshot,
 };
 use api::proto::{SaveStateInput, SavedSnapshot, VolumeSnapshot};
+use api::{Streaming, message};
 use distribution::Fetcher;
 use images::{LoadOptions, no_progress};
 use repository::{Backup, Folder, Forget, Keep, List, Open, PLACE, Restore, Snapshot};
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 const ROOT: &str = "/cluster";
 const STATE: &str = "state";

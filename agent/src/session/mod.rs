@@ -14,13 +14,13 @@ use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
 use crate::node_report::NodeReport;
 use crate::status_outbox::StatusOutbox;
-use api::convert;
 use api::proto::agent_message::Message as ToManager;
 use api::proto::dispatch_client::DispatchClient;
 use api::proto::manager_message::Message as FromManager;
 use api::proto::{
     AgentMessage, Assignments, Goodbye, Heartbeat, Hello, SetTaskStatus, Standing, StatusBatch,
 };
+use api::{Streaming, convert};
 use futures_util::future::BoxFuture;
 use heartbeats::{Event, Heartbeats};
 use std::collections::VecDeque;
@@ -32,7 +32,7 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 /// Opens a connection to a manager (`host:port`) with this node's certificate.
 pub type Connect = Arc<dyn Fn(String) -> BoxFuture<'static, anyhow::Result<Channel>> + Send + Sync>;

@@ -1,6 +1,7 @@
 //! Byte streams in calls, as blocking readers and writers. A stream without its end marker is an error, so that an
 //! interrupted transfer is never taken for a complete one.
 
+use api::Streaming;
 use api::proto::{DataChunk, VolumePlace};
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt, future, stream};
@@ -10,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Maximum size of one message's data.
 const CHUNK_BYTES: usize = 512 << 10;

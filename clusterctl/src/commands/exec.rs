@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::exit::Interrupted;
 use crate::terminal::{self, RawMode};
 use anyhow::{Result, bail};
+use api::Streaming;
 use api::proto::exec_input::Input;
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
@@ -13,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{SetOnce, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status, Streaming};
+use tonic::{Response, Status};
 
 /// Run a command in a running container, on any node
 #[derive(Debug, clap::Args)]

@@ -2,9 +2,10 @@
 
 use crate::screen;
 use anyhow::Result;
+use api::Streaming;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Code, Response, Status};
 
 /// Time between two attempts.
 const INTERVAL: Duration = Duration::from_millis(500);

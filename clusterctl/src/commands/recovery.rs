@@ -1,12 +1,11 @@
 //! Progress and result of a cluster's recovery, for `restore` and `init --force-new-cluster`.
 
-use crate::output;
 use crate::progress::Progress;
-use crate::time;
+use crate::{output, time};
 use anyhow::{Context, Result};
+use api::Streaming;
 use api::model::Command;
 use api::proto::{RecoverDone, RecoverProgress};
-use tonic::Streaming;
 
 /// Shows the recovery's progress until it is complete.
 ///

@@ -9,6 +9,7 @@ use std::io;
 use tokio::io::{DuplexStream, Join};
 use tokio_util::io::{ReaderStream, StreamReader};
 use tonic::Code;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 /// Largest piece of the input, in bytes.
@@ -42,7 +43,7 @@ impl Route {
                     node,
                 };
                 // The user's own manager connects to the node, so that the tunnel doesn't depend on a leader.
-                ControlClient::with_interceptor(channel, StaleHeader(true))
+                ControlClient::new(InterceptedService::new(channel, StaleHeader(true)))
                     .tunnel(stream::iter([first]).chain(input))
                     .await
             }

@@ -3,13 +3,14 @@
 use crate::live::{Live, RETRY};
 use crate::session::reason;
 use crate::view::text;
+use api::Streaming;
 use api::log_filter::FILTERED_HEADER;
 use api::proto::{LogRecord, LogsRequest};
 use futures_util::StreamExt;
 use maud::{Markup, html};
 use std::time::Duration;
 use tokio::time::sleep;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 /// Earlier lines to start with.
 const TAIL: u64 = 200;

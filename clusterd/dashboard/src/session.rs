@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::service::{Interceptor, interceptor::InterceptedService};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 /// Largest accepted reply of a manager, bytes.
@@ -18,7 +17,7 @@ const MESSAGE_MAX: usize = 64 << 20;
 /// Time without an answer of the leader after which a page shows this manager's own state.
 const LEADER_BOUND: Duration = Duration::from_secs(2);
 
-pub(crate) type Client = ControlClient<InterceptedService<Channel, Signer>>;
+pub(crate) type Client = ControlClient;
 
 /// Names a principal in each call.
 #[derive(Clone)]
@@ -47,7 +46,7 @@ impl Dashboard {
             principal,
             is_stale,
         };
-        ControlClient::with_interceptor(self.channel.clone(), signer)
+        ControlClient::new(InterceptedService::new(self.channel.clone(), signer))
             .max_decoding_message_size(MESSAGE_MAX)
     }
 

@@ -75,12 +75,12 @@ impl Api {
     }
 
     /// Returns a client for the cluster, with the rights that both this node and the principal have.
-    pub(crate) fn control(&self) -> ControlClient<Signed> {
+    pub(crate) fn control(&self) -> ControlClient {
         ControlClient::new(self.signed()).max_decoding_message_size(MESSAGE_LIMIT)
     }
 
     /// Returns a client for this node's membership.
-    pub(crate) fn daemon(&self) -> DaemonClient<Signed> {
+    pub(crate) fn daemon(&self) -> DaemonClient {
         DaemonClient::new(self.signed())
     }
 

@@ -1,5 +1,6 @@
 //! Images of this node: load, pull, list, remove.
 
+use api::Streaming;
 use api::proto::load_image_input::Input;
 use api::proto::{
     Image, ImageProgress, ListImagesReply, LoadImageInput, PullImageRequest, RemoveImageReply,
@@ -10,7 +11,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Queue length for pieces of an archive.
 const CHUNKS: usize = 8;

@@ -5,20 +5,20 @@ mod recover;
 
 use crate::node::Node;
 use crate::{dashboard, tunnel};
+use api::Streaming;
 use api::model::Message;
 use api::proto::{
-    DaemonInfo, DiagnoseRequest, Diagnosis, ForceNewClusterRequest, GetInfoRequest, ImageProgress,
-    InitReply, InitRequest, JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply,
-    ListImagesRequest, LoadImageInput, PullImageRequest, RecoverProgress, RemoveImageReply,
-    RemoveImageRequest, RestoreInput, TunnelData, UnlockReply, UnlockRequest, UpdateSelfReply,
-    UpdateSelfRequest,
+    DaemonInfo, DashboardData, DiagnoseRequest, Diagnosis, ForceNewClusterRequest, GetInfoRequest,
+    ImageProgress, InitReply, InitRequest, JoinProgress, JoinRequest, LeaveReply, LeaveRequest,
+    ListImagesReply, ListImagesRequest, LoadImageInput, PullImageRequest, RecoverProgress,
+    RemoveImageReply, RemoveImageRequest, RestoreInput, TunnelData, UnlockReply, UnlockRequest,
+    UpdateSelfReply, UpdateSelfRequest, daemon_server,
 };
-use api::proto::{DashboardData, daemon_server};
 use rpc::messages::refusal;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 use zeroize::Zeroizing;
 
 /// Queue length for the steps of a join.

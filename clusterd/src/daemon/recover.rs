@@ -2,12 +2,13 @@
 
 use super::refused;
 use crate::node::Node;
+use api::Streaming;
 use api::proto::restore_input::Input;
 use api::proto::{RecoverDone, RecoverProgress, RestoreInput, RestoreStart};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Queue length for progress messages.
 const STEPS: usize = 16;

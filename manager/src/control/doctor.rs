@@ -16,8 +16,7 @@ use api::proto::{DiagnoseRequest, Diagnosis, ExamineRequest};
 use api::state::State;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use rpc::dialer::was_not_sent;
-use rpc::dialer::{DialError, DialFault};
+use rpc::dialer::{DialError, DialFault, was_not_sent};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -37,7 +36,7 @@ const SESSION_POLL: Duration = Duration::from_millis(50);
 /// A node during a diagnosis.
 struct Visit {
     node: Arc<Node>,
-    client: MachineClient<Channel>,
+    client: MachineClient,
     seen: Observation,
 }
 
@@ -125,7 +124,7 @@ async fn examine(control: &Control, node: Arc<Node>) -> Visit {
     Visit { node, client, seen }
 }
 
-async fn ask(client: &mut MachineClient<Channel>) -> Observation {
+async fn ask(client: &mut MachineClient) -> Observation {
     let sent = rpc::now().0;
     let reply = timeout(EXAMINE_BOUND, client.examine(ExamineRequest {})).await;
     let received = rpc::now().0;

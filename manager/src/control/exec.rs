@@ -3,24 +3,23 @@
 //! A worker may enter its own tasks. Unless it is strict, it may also enter tasks elsewhere that have no power over their
 //! node.
 
-use super::Control;
-use super::are_workers_strict;
 use super::lookup::{self, Target};
 use super::permission::{Permission, denied};
 use super::powers::{self, Powers};
+use super::{Control, are_workers_strict};
 use crate::ReplyStream;
 use crate::refusal::{Refusal, reason};
-use api::message;
 use api::model::{NodeId, Task, TaskId, TaskState};
 use api::proto::agent_client::AgentClient;
 use api::proto::exec_input::Input;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
 use api::state::State;
+use api::{Streaming, message};
 use futures_util::{StreamExt, future, stream};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 /// Timeout of the caller's first message, and of the start on the node.
 const BOUND: Duration = Duration::from_secs(20);

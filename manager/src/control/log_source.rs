@@ -6,6 +6,7 @@
 
 use crate::local_node::LocalNode;
 use crate::refusal::reason;
+use api::Streaming;
 use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern};
 use api::model::{NodeId, NodeState, Task, TaskId};
 use api::proto::agent_client::AgentClient;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use support::Backoff;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tonic::{Response, Streaming};
+use tonic::Response;
 
 /// Timeout for the start of a node's log.
 const OPEN_BOUND: Duration = Duration::from_secs(5);

@@ -1,14 +1,14 @@
 //! Calls that change a node and need no transaction. Each is followed by one, so that the events name its user.
 
 use super::{Change, Control, actor, address, lookup, volumes};
-use api::convert;
 use api::model::NodeWork;
 use api::proto::{
     CreateVolumeRequest, DataChunk, RemoveVolumeReply, RemoveVolumeRequest, SetNodeAddressReply,
     SetNodeAddressRequest, VolumePlace,
 };
 use api::state::Op;
-use tonic::{Request, Status, Streaming};
+use api::{Streaming, convert};
+use tonic::{Request, Status};
 
 pub async fn create_volume(
     control: &Control,

@@ -8,9 +8,10 @@ use super::{
     status, tasks, texts, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
+use api::Streaming;
 use api::proto::control_server;
 use api::proto::*;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// Admits the caller of each call. The functions after `=>` cut the reply down to the caller's rights.
 macro_rules! delegate {

@@ -3,14 +3,14 @@
 use super::{Control, lookup};
 use crate::ReplyStream;
 use crate::refusal::reason;
-use api::message;
 use api::proto::TunnelData;
 use api::proto::machine_client::MachineClient;
+use api::{Streaming, message};
 use futures_util::{StreamExt, future};
 use rpc::messages::refusal;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 
 /// Timeout of the caller's first message, and of the node's answer.
 const BOUND: Duration = Duration::from_secs(20);

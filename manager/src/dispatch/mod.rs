@@ -38,8 +38,8 @@ pub(crate) use self::standing::managers;
 pub use self::statuses::news;
 
 use crate::fence::Fence;
-use api::proto::dispatch_server;
-use api::proto::{AgentMessage, ManagerMessage};
+use api::Streaming;
+use api::proto::{AgentMessage, ManagerMessage, dispatch_server};
 use arc_swap::ArcSwapOption;
 use hub::HubHandle;
 pub(crate) use overview::Overview;
@@ -50,7 +50,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// Metadata key of a refusal that names the leader, `host:port`.
 pub const LEADER_KEY: &str = "leader";

@@ -5,11 +5,11 @@ use super::hub::{HubHandle, Message, Opening};
 use super::skew::Skew;
 use super::statuses::{Ack, Report};
 use crate::ca::{data_path, issuer_of};
-use api::convert;
 use api::model::{NodeCert, NodeDescription, NodeId, TaskId, TaskStatus, Timestamp};
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::{AgentMessage, ManagerMessage, StatusBatch};
 use api::state::{Op, Transaction};
+use api::{Streaming, convert};
 use raft_store::Handle;
 use rpc::certificate::Certificate;
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Queue length for messages to an agent. With a full queue, the session is closed.
 const QUEUE: usize = 64;

@@ -125,7 +125,7 @@ impl Surveys {
     }
 }
 
-pub fn client(local: &LocalNode, node: &Node) -> ImagesClient<Channel> {
+pub fn client(local: &LocalNode, node: &Node) -> ImagesClient {
     ImagesClient::new(
         local
             .dialer

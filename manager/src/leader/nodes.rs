@@ -57,7 +57,7 @@ pub fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
 
 impl Leader {
     /// Returns a client with a connection of its own, so that a stream of files delays no other call.
-    pub fn data_client(&self, node: &Node) -> DataClient<Channel> {
+    pub fn data_client(&self, node: &Node) -> DataClient {
         DataClient::new(self.local.dialer.unshared(&address(node), node.id))
     }
 

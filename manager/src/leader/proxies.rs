@@ -64,7 +64,7 @@ pub(crate) async fn inspect(
     join_all(asked).await
 }
 
-pub fn agent(leader: &Leader, node: &Node) -> AgentClient<Channel> {
+pub fn agent(leader: &Leader, node: &Node) -> AgentClient {
     AgentClient::new(leader.local.dialer.node(&address(node), node.id))
         .max_decoding_message_size(ANSWER_BYTES_MAX)
 }

@@ -6,15 +6,15 @@ use super::{Leader, address, failed_on};
 use crate::lookup;
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
-use api::message;
 use api::model::{CopyId, LEVEL_0_2, LEVEL_0_3, LEVEL_0_5, Node, NodeId, NodeState, Repository};
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport, VolumeSnapshot};
 use api::state::State;
 use api::text::printable;
+use api::{Streaming, message};
 use std::sync::Arc;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
 
 /// Maximum size of a node's reply, bytes. It holds about 100,000 snapshots.
 const REPLY_BYTES_MAX: usize = 32 << 20;
@@ -112,7 +112,7 @@ pub fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>
 /// Connection to a node that works with a repository.
 pub(crate) struct Session {
     pub node: Arc<Node>,
-    pub client: RepositoriesClient<Channel>,
+    pub client: RepositoriesClient,
     pub access: Option<RepositoryAccess>,
     /// Keeps the folder of another node open for this one.
     loan: Option<Streaming<Done>>,
@@ -206,7 +206,7 @@ impl Session {
     }
 }
 
-pub fn client(leader: &Leader, node: &Node) -> RepositoriesClient<Channel> {
+pub fn client(leader: &Leader, node: &Node) -> RepositoriesClient {
     RepositoriesClient::new(leader.local.dialer.unshared(&address(node), node.id))
         .max_decoding_message_size(REPLY_BYTES_MAX)
 }

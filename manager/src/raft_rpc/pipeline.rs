@@ -12,6 +12,7 @@
 use super::client::{APPEND_BOUND, Failed, Peering, failed, fit, late, takes_part, unreadable};
 use super::reach::Reach;
 use crate::fence::Fence;
+use api::Streaming;
 use api::proto::{AppendEntriesReply, AppendEntriesRequest as WireAppend};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -28,7 +29,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 /// Maximum number of open requests.
 const WINDOW: usize = 4;

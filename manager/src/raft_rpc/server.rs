@@ -8,9 +8,9 @@ use crate::lost_log::Own;
 use crate::quorum::Quorum;
 use crate::raft_client::check_version;
 use crate::upstream::is_gone_for_good;
-use api::message;
 use api::model::NodeId;
 use api::proto::{self, SnapshotChunk, raft_server};
+use api::{Streaming, message};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
@@ -21,7 +21,7 @@ use rpc::messages::refusal;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 /// Maximum number of managers in one message.
 const MANAGERS_MAX: usize = 16;

@@ -1,6 +1,7 @@
 //! Scripted agent.
 
 use super::{BOUND, TestManager, TestWorker, description};
+use api::Streaming;
 use api::model::TaskState;
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::manager_message::Message as ToAgent;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Agent with the sum of the assignments it received.
 pub struct Agent {

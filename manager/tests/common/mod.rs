@@ -290,7 +290,7 @@ impl TestManager {
     }
 
     /// Returns a client for a user on this manager, which calls only this one.
-    pub fn control(&self) -> ControlClient<Channel> {
+    pub fn control(&self) -> ControlClient {
         ControlClient::new(self.dialer.node(&self.addr, self.id))
     }
 
@@ -469,11 +469,11 @@ impl TestWorker {
     }
 
     /// Returns a client for a user on this worker, which calls that manager.
-    pub fn control(&self, boss: &TestManager) -> ControlClient<Channel> {
+    pub fn control(&self, boss: &TestManager) -> ControlClient {
         ControlClient::new(self.dialer.manager(&boss.addr))
     }
 
-    pub fn dispatch(&self, boss: &TestManager) -> DispatchClient<Channel> {
+    pub fn dispatch(&self, boss: &TestManager) -> DispatchClient {
         DispatchClient::new(self.dialer.manager(&boss.addr))
     }
 }

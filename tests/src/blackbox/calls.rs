@@ -28,7 +28,7 @@ pub const TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Returns an API client for a node's socket. It connects on first use, and reconnects after an error.
 #[must_use]
-pub fn control(socket: PathBuf) -> ControlClient<Channel> {
+pub fn control(socket: PathBuf) -> ControlClient {
     ControlClient::new(channel(socket))
 }
 
@@ -44,7 +44,7 @@ pub fn channel(socket: PathBuf) -> Channel {
 
 /// Sends an operation. Returns `None` if the request was certainly never sent.
 pub async fn call(
-    control: &mut ControlClient<Channel>,
+    control: &mut ControlClient,
     register: &Register,
     operation: Operation,
 ) -> Option<Outcome> {
@@ -121,7 +121,7 @@ fn request<T>(message: T, operation: Operation) -> Request<T> {
 }
 
 async fn label(
-    control: &mut ControlClient<Channel>,
+    control: &mut ControlClient,
     register: &Register,
     operation: Operation,
 ) -> Result<Outcome, Status> {
@@ -143,10 +143,7 @@ async fn label(
     ))
 }
 
-async fn config(
-    control: &mut ControlClient<Channel>,
-    register: &Register,
-) -> Result<Outcome, Status> {
+async fn config(control: &mut ControlClient, register: &Register) -> Result<Outcome, Status> {
     let request = ReadConfigRequest {
         name: register.name.clone(),
     };
@@ -156,7 +153,7 @@ async fn config(
 
 /// Reads the value of a config from its label. Only the leader returns a config's content.
 async fn config_label(
-    control: &mut ControlClient<Channel>,
+    control: &mut ControlClient,
     register: &Register,
     operation: Operation,
 ) -> Result<Outcome, Status> {

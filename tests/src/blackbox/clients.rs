@@ -84,7 +84,7 @@ impl Client<'_> {
     /// Sends an operation, and records it if it was sent.
     pub async fn call(
         &self,
-        control: &mut api::proto::control_client::ControlClient<tonic::transport::Channel>,
+        control: &mut api::proto::control_client::ControlClient,
         node: usize,
         register: &Register,
         operation: Operation,

@@ -137,7 +137,7 @@ pub async fn cluster(shared: &Shared, stack: &Stack, watcher: &Watcher) -> Resul
     .await
 }
 
-async fn nodes(control: &mut ControlClient<Channel>) -> Result<()> {
+async fn nodes(control: &mut ControlClient) -> Result<()> {
     let rows = with_timeout(control.list_nodes(ListNodesRequest::default()))
         .await?
         .nodes;
@@ -163,11 +163,7 @@ async fn nodes(control: &mut ControlClient<Channel>) -> Result<()> {
     Ok(())
 }
 
-async fn tasks(
-    control: &mut ControlClient<Channel>,
-    stack: &Stack,
-    watcher: &Watcher,
-) -> Result<()> {
+async fn tasks(control: &mut ControlClient, stack: &Stack, watcher: &Watcher) -> Result<()> {
     let request = ListTasksRequest {
         stack: Some(stack::NAME.into()),
         running_only: true,

@@ -39,7 +39,7 @@ struct Claim {
 type Claims = BTreeMap<(TaskId, NetworkId), Claim>;
 
 pub(super) struct Cluster {
-    control: ControlClient<Channel>,
+    control: ControlClient,
     claims: Mutex<Claims>,
     changed: Notify,
     /// Keeps an older list from overtaking a newer one.

@@ -4,6 +4,7 @@ use super::gate::{Gate, Verdict};
 use crate::client::Client;
 use crate::exit;
 use anyhow::{Result, bail};
+use api::Streaming;
 use api::proto::DashboardData;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -16,7 +17,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
-use tonic::{Code, Streaming};
+use tonic::Code;
 
 /// Largest piece of a request, in bytes.
 const PIECE_MAX: usize = 64 << 10;

@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::output::{self, bytes};
 use crate::progress::Progress;
 use anyhow::{Context, Result};
+use api::Streaming;
 use api::proto::load_image_input::Input;
 use api::proto::{Image, ImageProgress, LoadImageInput};
 use docker_types::ImageOp;
@@ -13,7 +14,6 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 /// Load images from a tar archive of `docker save`, or of an OCI layout
 #[derive(Debug, clap::Args)]

@@ -3,8 +3,9 @@
 use crate::progress::Progress;
 use crate::{follow, output};
 use anyhow::{Context, Result};
+use api::Streaming;
 use api::proto::RepositoryReport;
-use tonic::{Code, Streaming};
+use tonic::Code;
 
 pub fn show(progress: &mut Progress, report: &RepositoryReport) {
     let (activity, done) = (&report.activity, output::bytes(report.bytes));

@@ -6,6 +6,7 @@ use crate::exit::Interrupted;
 use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
+use api::Streaming;
 use api::proto::DataChunk;
 use futures_util::stream;
 use rpc::chunks::{self, ChunkReader};
@@ -15,7 +16,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use tokio::io::AsyncBufRead;
 use tokio_util::io::StreamReader;
-use tonic::Streaming;
 
 /// Write a volume's files to a tar archive or a folder
 #[derive(Debug, clap::Args)]

@@ -5,12 +5,13 @@
 use crate::session::{Client, reason};
 use crate::view::parts::{self, Tone};
 use crate::view::text;
+use api::Streaming;
 use api::model::{Timestamp, short_snapshot};
 use api::proto::{BackUpVolumeRequest, RepositoryReport};
 use maud::{Markup, html};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{oneshot, watch};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Backups in the list. A new one replaces the oldest that has ended.
 const BACKUPS_MAX: usize = 16;

@@ -4,14 +4,13 @@ use super::{services, tasks};
 use crate::Api;
 use crate::protocol::response::{self, BodySender};
 use crate::protocol::{ApiError, Request, Response, Result, time};
-use api::convert;
 use api::model::Service;
 use api::proto::{LogRecord, LogsRequest};
+use api::{Streaming, convert};
 use bytes::Bytes;
 use jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tonic::Streaming;
 
 /// Number of the stream whose content clients report as an error.
 const ERROR_STREAM: u8 = 3;

@@ -5,13 +5,13 @@
 use super::Visit;
 use crate::findings::Probes;
 use crate::refusal::reason;
+use api::Streaming;
 use api::proto::{PeerResult, ProbePeer, ProbeReport, ProbeRequest};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::Streaming;
 
 /// Timeout of the start of a node's probes.
 const START_BOUND: Duration = Duration::from_secs(5);

@@ -17,6 +17,7 @@ use super::exec::{self, Place};
 use super::{Change, Control, lookup};
 use crate::ReplyStream;
 use crate::refusal::Refusal;
+use api::Streaming;
 use api::model::{Message, ServiceId, Task, TaskState};
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
@@ -27,7 +28,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 /// Time for which a command waits for a node. The nodes may have to report the sources of its binds first.
 const PLACE_BOUND: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@ use crate::control::repositories::snapshots;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
+use api::Streaming;
 use api::model::{
     ClusterVolume, Command, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy,
     VolumeReport, data_title, is_folder,
@@ -16,7 +17,7 @@ use futures_util::TryStreamExt;
 use rpc::chunks;
 use scheduler::volumes::{self, Observed, copies, observe, put};
 use std::sync::Arc;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 /// Number of copies that `volume forget` names.
 const COPIES_SHOWN: usize = 8;

@@ -6,14 +6,14 @@ use crate::ReplyStream;
 use crate::control::Control;
 use crate::jobs::spares;
 use crate::leader::{data_node, failed_on};
-use api::model::{DataChange, DataChangeKind};
-use api::model::{NodeId, Role};
+use api::Streaming;
+use api::model::{DataChange, DataChangeKind, NodeId, Role};
 use api::proto::{DataChunk, Digests, Done, FilesRequest, ListNeededRequest, Needed};
 use api::state::State;
 use futures_util::TryStreamExt;
 use rpc::chunks;
 use std::collections::BTreeSet;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 pub async fn find(control: &Control, request: Digests) -> Result<Digests, Status> {
     let state = control.read(State::clone).await?;

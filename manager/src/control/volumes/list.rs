@@ -2,7 +2,6 @@
 
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
-use api::convert;
 use api::model::{
     Command, CopyState, MountSource, NodeId, NodeState, aside_origin, bin_origin, is_folder,
 };
@@ -12,7 +11,7 @@ use api::proto::{
     RemoveVolumeReply, RemoveVolumeRequest, SilentNode, Volume, VolumeRow,
 };
 use api::state::State;
-use api::{advice, message};
+use api::{advice, convert, message};
 use futures_util::future::join_all;
 use rpc::messages::refusal;
 use scheduler::volumes::{moves, observe};
@@ -62,7 +61,7 @@ fn places(state: &State, in_bin: bool) -> Vec<Place> {
         .collect()
 }
 
-fn client(control: &Control, place: &Place) -> AgentClient<Channel> {
+fn client(control: &Control, place: &Place) -> AgentClient {
     AgentClient::new(control.local.dialer.node(&place.addr, place.node))
 }
 

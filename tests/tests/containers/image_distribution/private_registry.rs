@@ -199,8 +199,11 @@ fn other_platform(manager: &User<'_>, host: &str) -> Result<()> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn shows_credentials(user: &User<'_>) -> Result<bool> {
-    let mut client =
-        ControlClient::connect(format!("unix://{}", user.node.socket()?.display())).await?;
+    let mut client = ControlClient::new(
+        tonic::transport::Endpoint::new(format!("unix://{}", user.node.socket()?.display()))?
+            .connect()
+            .await?,
+    );
     let rows = client
         .list_services(ListServicesRequest::default())
         .await?

@@ -1,6 +1,7 @@
 //! Calls over a node's socket, signed as the dashboard signs them.
 
 use anyhow::{Context, Result};
+use api::Streaming;
 use api::proto::SourceName;
 use api::proto::control_client::ControlClient;
 use api::proto::*;
@@ -8,7 +9,7 @@ use cluster_tests::Node;
 use cluster_tests::blackbox::calls::control;
 use rpc::auth::Principal;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status};
 
 pub const PASSWORD: &str = "correct horse";
 
@@ -39,7 +40,7 @@ pub async fn log_in(
 pub struct Caller {
     pub session: LoginSession,
     pub principal: Principal,
-    client: ControlClient<Channel>,
+    client: ControlClient,
 }
 
 impl Caller {
@@ -52,7 +53,7 @@ impl Caller {
         })
     }
 
-    pub fn client(&self) -> ControlClient<Channel> {
+    pub fn client(&self) -> ControlClient {
         self.client.clone()
     }
 
@@ -154,7 +155,7 @@ impl Caller {
 }
 
 /// Returns the messages of a stream, and the code with which it has ended.
-pub async fn drain<T>(mut stream: Streaming<T>) -> (Vec<T>, Code) {
+pub async fn drain<T: grpc::Payload>(mut stream: Streaming<T>) -> (Vec<T>, Code) {
     let mut messages = Vec::new();
     loop {
         match stream.message().await {

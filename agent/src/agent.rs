@@ -218,11 +218,11 @@ impl Agent {
             removal: removal_tx,
             leave: leave.clone(),
         };
-        tokio::spawn(
+        support::task::spawn(
             stop.clone()
                 .run_until_cancelled_owned(data_collector::run(node.clone())),
         );
-        tokio::spawn(
+        support::task::spawn(
             stop.clone()
                 .run_until_cancelled_owned(node.volumes.clone().tend_bin()),
         );
@@ -232,7 +232,7 @@ impl Agent {
             findings: findings.clone(),
         };
         for path in [data_path::Path::Current, data_path::Path::Next] {
-            tokio::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
+            support::task::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
                 config.data_path,
                 path,
                 node.overlay.tunnel_path.clone(),
@@ -240,7 +240,7 @@ impl Agent {
                 findings_tx.clone(),
             )));
         }
-        tokio::spawn(node_report::run(
+        support::task::spawn(node_report::run(
             node.clone(),
             (config.state_dir, config.defects),
             network,
@@ -259,8 +259,12 @@ impl Agent {
             removal,
             reconnect,
             remove_all,
-            session: tokio::spawn(session.run(stop.clone())),
-            reconciler: tokio::spawn(reconciler.run(assignments, remove_all_rx, stop.clone())),
+            session: support::task::spawn(session.run(stop.clone())),
+            reconciler: support::task::spawn(reconciler.run(
+                assignments,
+                remove_all_rx,
+                stop.clone(),
+            )),
             stop,
             leave,
         })

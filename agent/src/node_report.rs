@@ -317,7 +317,7 @@ pub(crate) async fn run(
             defects: defects(&state_dir),
             ..NodeReport::read(&volumes, &names, &state_dir, network)
         };
-        let Ok(mut now) = tokio::task::spawn_blocking(read).await else {
+        let Ok(mut now) = support::task::spawn_blocking(read).await else {
             continue;
         };
         now.data_path = findings.borrow_and_update().clone();

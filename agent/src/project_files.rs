@@ -39,7 +39,7 @@ pub(crate) struct ProjectFiles {
 pub(crate) async fn blocking<T: Send + 'static, E: Into<Status> + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, Status> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = support::task::spawn_blocking(work).await;
     done.map_err(|error| Status::internal(error.to_string()))?
         .map_err(Into::into)
 }

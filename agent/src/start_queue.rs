@@ -28,7 +28,7 @@ impl StartQueue {
     pub async fn acquire(&self) -> StartPermit {
         let permit = self.0.clone().acquire_owned().await;
         let (sender, dropped) = oneshot::channel();
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let _ = tokio::time::timeout(PERMIT_LIFETIME, dropped).await;
             drop(permit);
         });

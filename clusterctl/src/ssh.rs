@@ -185,7 +185,7 @@ impl Destination {
         else {
             bail!("ssh has no standard streams");
         };
-        let messages = tokio::spawn(async move {
+        let messages = support::task::spawn(async move {
             let mut text = Vec::new();
             (&mut errors)
                 .take(MESSAGES_MAX)

@@ -90,7 +90,7 @@ pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFa
         }
         Ok(facts)
     };
-    let facts = tokio::task::spawn_blocking(read).await??;
+    let facts = support::task::spawn_blocking(read).await??;
     Ok(MachineFacts {
         routes: routes.iter().map(ToString::to_string).collect(),
         gateway_subnet: gateway

@@ -38,10 +38,10 @@ pub fn open(
     }
     let (near, far) = tokio::io::duplex(PIECE_MAX);
     let user = Principal::of_call(&call).through(Via::Dashboard);
-    tokio::spawn(dashboard.serve_local(user, far));
+    support::task::spawn(dashboard.serve_local(user, far));
     let (reader, mut writer) = tokio::io::split(near);
     let mut input = call.into_inner();
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         // The dashboard may answer before it has read a whole request. The rest is discarded, since a call whose input is
         // dropped would be reset before the client has read the answer.
         let mut is_open = true;

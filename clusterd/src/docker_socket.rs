@@ -33,7 +33,7 @@ pub fn daemon_channel(socket: &Path) -> Channel {
 pub async fn serve(parts: Arc<Parts>, listener: UnixListener, stop: CancellationToken) {
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         match accepted.and_then(|(stream, _)| Ok((stream.peer_cred()?, stream))) {
-            Ok((peer, stream)) => drop(tokio::spawn(docker_api::serve(
+            Ok((peer, stream)) => drop(support::task::spawn(docker_api::serve(
                 parts.clone(),
                 Principal::of_uid(peer.uid()),
                 Box::new(stream),

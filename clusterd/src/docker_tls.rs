@@ -55,7 +55,7 @@ impl Listener {
             };
             let (parts, acceptor) = (parts.clone(), self.acceptor.clone());
             let place = places.take(peer.ip()).await;
-            tokio::spawn(async move {
+            support::task::spawn(async move {
                 let verified = tokio::select! {
                     verified = handshake(&acceptor, stream) => verified,
                     () = place.lost() => return,

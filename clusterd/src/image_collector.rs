@@ -32,7 +32,7 @@ pub fn cache_bytes(gigabytes: Option<u32>, state_dir: &Path) -> u64 {
 pub async fn run(store: Store, engine: Engine, bytes_max: u64, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let (store, engine) = (store.clone(), engine.clone());
-        match tokio::task::spawn_blocking(move || collect(&store, &engine, bytes_max)).await {
+        match support::task::spawn_blocking(move || collect(&store, &engine, bytes_max)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(error = error.full(), "can't remove unused images"),
             Err(error) => tracing::error!(%error, "the removal of unused images failed"),

@@ -61,7 +61,7 @@ pub fn tls_incoming(
     stop: CancellationToken,
 ) -> impl Stream<Item = io::Result<Guarded<TlsStream<TcpStream>>>> {
     let (tx, rx) = mpsc::channel(64);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
@@ -76,7 +76,7 @@ pub fn tls_incoming(
                 return;
             };
             let (tx, tls) = (tx.clone(), tls.clone());
-            tokio::spawn(async move {
+            support::task::spawn(async move {
                 match handshake(stream, peer.ip(), place, &tls).await {
                     // The server may have stopped.
                     Ok(stream) => drop(tx.send(Ok(stream)).await),

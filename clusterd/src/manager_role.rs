@@ -137,7 +137,7 @@ impl ManagerRole {
         let control = &self.local.control;
         control.set(Some((manager.upstream(), manager.policy())));
         let (handle, failure) = (manager.handle().clone(), self.local.failure.clone());
-        let store = tokio::spawn(async move {
+        let store = support::task::spawn(async move {
             let why = handle.failure().await;
             failure.send_replace(Some(format!(
                 "this manager's store has failed: {why}; containers run on; check its disk, then start clusterd again"

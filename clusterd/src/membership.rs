@@ -2,14 +2,13 @@
 
 use crate::address::Place;
 use crate::control::Control;
-use crate::description;
 use crate::disconnected_agent::DisconnectedAgent;
 use crate::identity::{Identity, SharedIdentity, Who};
 use crate::identity_reconciler::IdentityReconciler;
-use crate::listen;
 use crate::local_node::LocalNode;
 use crate::manager_role::ManagerRole;
 use crate::node_service::NodeService;
+use crate::{description, listen};
 use agent::{Agent, LeaveReport, ManagerContact};
 use anyhow::{Context, Result, bail};
 use api::message;
@@ -195,7 +194,7 @@ impl Membership {
             manager,
         ));
         let stop = CancellationToken::new();
-        tokio::spawn(crate::dashboard::publish(
+        support::task::spawn(crate::dashboard::publish(
             local.dashboard.clone(),
             agent.watch_dashboard(),
             stop.clone(),
@@ -205,7 +204,7 @@ impl Membership {
             .http2_keepalive_interval(Some(Duration::from_secs(10)))
             .max_connection_age(CONNECTION_AGE)
             .serve_with_incoming_shutdown(role.service(), incoming, stop.clone().cancelled_owned());
-        let server = tokio::spawn(async move {
+        let server = support::task::spawn(async move {
             if let Err(error) = serving.await {
                 tracing::error!(%error, "the server for other nodes failed");
             }
@@ -221,7 +220,7 @@ impl Membership {
             managers: agent.watch_managers(),
             anew: agent.reconnect_trigger(),
         };
-        let reconciler = tokio::spawn(reconciler.run(reconciler_stop.clone()));
+        let reconciler = support::task::spawn(reconciler.run(reconciler_stop.clone()));
         Ok(Self {
             shared_identity,
             role,

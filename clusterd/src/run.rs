@@ -1,15 +1,10 @@
 //! Life of the process: starts, serves the local socket, and stops.
 
-use crate::checks;
 use crate::cli::Cli;
 use crate::daemon::Daemon;
-use crate::docker_socket;
-use crate::docker_tls;
-use crate::image_collector;
-use crate::listen;
-use crate::metrics;
 use crate::node::Node;
 use crate::paths::Paths;
+use crate::{checks, docker_socket, docker_tls, image_collector, listen, metrics};
 use anyhow::{Context, Result, bail};
 use api::proto::daemon_server::DaemonServer;
 use nix::sys::stat::{Mode, umask};
@@ -109,7 +104,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     let node = Arc::new(Node::new(cli, places, problems, docker.clone()));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
-    tokio::spawn(image_collector::run(
+    support::task::spawn(image_collector::run(
         docker.images.clone(),
         docker.engine.clone(),
         image_collector::cache_bytes(image_cache_gb, &docker.state_dir),
@@ -119,23 +114,23 @@ pub async fn run(cli: Cli) -> Result<()> {
     volumes.set_caches(Box::new(image_collector::NodeCaches(Arc::downgrade(
         &docker,
     ))));
-    tokio::spawn(
+    support::task::spawn(
         stop.clone()
             .run_until_cancelled_owned(volumes.tend_caches()),
     );
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
-    let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));
+    let server = support::task::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));
     if let Some(listener) = metrics {
-        tokio::spawn(listener.serve(node.clone(), stop.clone()));
+        support::task::spawn(listener.serve(node.clone(), stop.clone()));
     }
     if let Some(listener) = docker_tls {
-        tokio::spawn(listener.serve(docker.clone(), stop.clone()));
+        support::task::spawn(listener.serve(docker.clone(), stop.clone()));
     }
-    tokio::spawn(docker_socket::serve(docker, docker_listener, stop.clone()));
-    let quiet = tokio::spawn(give_memory_back());
+    support::task::spawn(docker_socket::serve(docker, docker_listener, stop.clone()));
+    let quiet = support::task::spawn(give_memory_back());
     tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket.display(), "clusterd is up");
-    let moves = tokio::spawn(follow_address(node.clone(), stop.clone()));
+    let moves = support::task::spawn(follow_address(node.clone(), stop.clone()));
     let failed = async {
         start_member(&node, begin).await?;
         Err(anyhow::anyhow!(node.failed().await))
@@ -198,7 +193,7 @@ async fn give_memory_back() {
     let mut pauses = Backoff::ms(2_000, 15_000);
     loop {
         tokio::time::sleep(pauses.advance()).await;
-        if tokio::task::spawn_blocking(runtime::memory::release_unused)
+        if support::task::spawn_blocking(runtime::memory::release_unused)
             .await
             .is_err()
         {

@@ -26,14 +26,14 @@ pub fn open(docker: &Arc<Parts>, call: Request<Streaming<TunnelData>>) -> Result
         Status::unavailable(format!("can't connect to the Docker API: {error}"))
     })?;
     let principal = Principal::of_call(&call);
-    tokio::spawn(docker_api::serve(
+    support::task::spawn(docker_api::serve(
         docker.clone(),
         principal,
         Box::new(served),
     ));
     let mut input = call.into_inner();
     let (reader, mut writer) = stream.into_split();
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         // The API may answer before it has read a whole request. The rest is discarded, since a call whose input is
         // dropped would be reset before the client has read the answer.
         let mut is_open = true;

@@ -30,7 +30,7 @@ pub(crate) async fn follow(handle: &Handle, keys: &Arc<KeyFile>) -> io::Result<(
         }
         Ok(())
     };
-    tokio::task::spawn_blocking(work)
+    support::task::spawn_blocking(work)
         .await
         .map_err(io::Error::other)?
 }

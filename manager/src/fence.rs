@@ -24,11 +24,10 @@ use raft_store::{Handle, Peer};
 use rpc::dialer::{Dialer, was_not_sent};
 use rpc::removed_node::{GONE_FOR_GOOD, GONE_KEY};
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -185,7 +184,7 @@ impl Fence {
         );
         loop {
             let (mark, by) = (self.mark.clone(), by.clone());
-            match tokio::task::spawn_blocking(move || {
+            match support::task::spawn_blocking(move || {
                 support::atomic_file::write(&mark, by.as_bytes())
             })
             .await

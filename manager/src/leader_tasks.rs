@@ -3,11 +3,8 @@
 
 use crate::control::{Control, one_off};
 use crate::dispatch::Dispatch;
-use crate::jobs;
-use crate::node_notifier;
 use crate::raft_rpc::hand_over;
-use crate::role_reconciler;
-use crate::scheduling_loop;
+use crate::{jobs, node_notifier, role_reconciler, scheduling_loop};
 use api::model::NodeId;
 use raft_store::{Handle, Leadership};
 use std::time::Duration;
@@ -39,7 +36,7 @@ pub async fn run(control: Control, dispatch: Dispatch, stop: CancellationToken) 
             }
         };
         let over = stop.child_token();
-        let mut work = tokio::spawn(lead(control.clone(), dispatch.clone(), over.clone()));
+        let mut work = support::task::spawn(lead(control.clone(), dispatch.clone(), over.clone()));
         let ended = tokio::select! {
             ended = &mut work => Some(ended),
             () = until_over(leadership.clone(), term, stop.clone()) => None,

@@ -315,7 +315,7 @@ impl LostLog {
     async fn write(&self, name: &str, content: Vec<u8>) {
         let path = self.dir.join(name);
         let write = move || support::atomic_file::write(&path, &content);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+        if let Ok(Err(error)) = support::task::spawn_blocking(write).await {
             tracing::debug!(%error, name, "can't store the comparison of the managers' logs");
         }
     }

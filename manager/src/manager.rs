@@ -1,7 +1,6 @@
 //! Running manager: opens the store, serves the calls and starts the background tasks.
 
 use crate::address_announcer::{AddressAnnouncer, Hints};
-use crate::autolock;
 use crate::bootstrap::Founding;
 use crate::ca::CaService;
 use crate::control::Control;
@@ -9,13 +8,13 @@ use crate::dispatch::Dispatch;
 use crate::events::EventHistory;
 use crate::fence::Fence;
 use crate::leader::Leader;
-use crate::leader_tasks;
 use crate::local_node::LocalNode;
 use crate::membership_client::{join_raft, leave_raft};
 use crate::pending_member::PendingMember;
 use crate::quorum::Quorum;
 use crate::raft_rpc::{Network, RaftService};
 use crate::upstream::{ManagerPolicy, ManagerUpstream};
+use crate::{autolock, leader_tasks};
 use api::proto::ca_server::CaServer;
 use api::proto::control_server::ControlServer;
 use api::proto::dispatch_server::DispatchServer;
@@ -323,7 +322,8 @@ impl Manager {
             over.run_until_cancelled(closed).await;
             over.cancel();
         });
-        let leader_tasks = tokio::spawn(leader_tasks::run(control.clone(), dispatch, leading));
+        let leader_tasks =
+            support::task::spawn(leader_tasks::run(control.clone(), dispatch, leading));
         Self {
             local,
             keys,

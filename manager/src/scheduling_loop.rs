@@ -180,7 +180,7 @@ async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
         *doubt = false;
     }
     let state = store.state();
-    let decided = tokio::task::spawn_blocking(move || {
+    let decided = support::task::spawn_blocking(move || {
         let decision = scheduler::schedule(&state, at, &mut rand::random);
         let mut others = scheduler::routes::addresses(&state);
         others.extend(garbage_collection::all(&state, at));

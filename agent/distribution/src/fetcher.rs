@@ -433,7 +433,7 @@ impl Fetcher {
         work: impl FnOnce(&Store) -> images::Result<T> + Send + 'static,
     ) -> Result<T> {
         let store = self.store.clone();
-        Ok(tokio::task::spawn_blocking(move || work(&store)).await??)
+        Ok(support::task::spawn_blocking(move || work(&store)).await??)
     }
 
     fn lock_for(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {

@@ -86,7 +86,7 @@ impl Images for ImageService {
         let layer =
             layer.ok_or_else(|| Status::not_found(format!("layer {digest} was removed")))?;
         let (sender, chunks) = mpsc::channel(QUEUE_LEN);
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             if let Err(error) = send(layer, offset, &sender).await {
                 // Fails if the caller has disconnected.
                 let _ = sender.send(Err(failed(error))).await;
@@ -103,7 +103,7 @@ async fn send(
     sender: &mpsc::Sender<Result<LayerChunk, Status>>,
 ) -> io::Result<()> {
     while let Ok(slot) = sender.reserve().await {
-        let (rest, data) = tokio::task::spawn_blocking(move || {
+        let (rest, data) = support::task::spawn_blocking(move || {
             io::copy(&mut layer.by_ref().take(skip), &mut io::sink())?;
             let mut data = Vec::with_capacity(CHUNK_BYTES);
             layer

@@ -115,7 +115,7 @@ impl From<images::Error> for Error {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work)
+    support::task::spawn_blocking(work)
         .await
         .map_err(|error| Error::Failed(error.to_string()))?
 }

@@ -228,7 +228,7 @@ impl Engine {
         if !is_in_use
             && dir.plugin_mounts().exists()
             && let Ok(Err(error)) =
-                tokio::task::spawn_blocking(move || volumes.unmount_plugins(&dir)).await
+                support::task::spawn_blocking(move || volumes.unmount_plugins(&dir)).await
         {
             tracing::error!(container = id, %error, "can't unmount the volumes of plugins");
         }

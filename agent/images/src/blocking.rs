@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 
 use crate::error::{Error, Result};
 

@@ -150,7 +150,7 @@ impl Runtime {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    match tokio::task::spawn_blocking(work).await {
+    match support::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) => Err(Error::Io {
             what: "a blocking operation failed".into(),

@@ -239,7 +239,7 @@ impl Runtime {
         let pid = started.inspect_err(|_| drop(helper.start_kill()))?;
         // A helper that doesn't read must not block the daemon.
         fcntl(&control, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).context(context)?;
-        tokio::spawn(async move { helper.wait().await });
+        support::task::spawn(async move { helper.wait().await });
         Ok(ExecSession {
             stdin: None,
             stdout: None,
@@ -321,7 +321,7 @@ pub async fn next_output(
         _ = ended => {
             data = written_output(&pipe);
             // A process in the background would be killed when it writes to a closed pipe.
-            tokio::spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
+            support::task::spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
         }
         _ = pipe.read_buf(&mut data) => *stream = Some(pipe),
     }

@@ -29,7 +29,7 @@ pub(super) async fn start(
     node.attach_requests.add(task, request);
     let not_started = |_| runtime::Error::NotRunning(id.clone());
     let attachment = started.await.map_err(not_started)??;
-    tokio::spawn(forward(node.runtime.clone(), id, attachment, input, tx));
+    support::task::spawn(forward(node.runtime.clone(), id, attachment, input, tx));
     Ok(())
 }
 

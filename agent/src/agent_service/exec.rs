@@ -50,7 +50,7 @@ pub(super) async fn exec(
     } else {
         let spec = exec_spec(node, task, start).await?;
         let session = node.runtime.exec(&task.to_string(), spec).await;
-        session.map(|session| drop(tokio::spawn(forward(session, input, tx.clone()))))
+        session.map(|session| drop(support::task::spawn(forward(session, input, tx.clone()))))
     };
     match started {
         Ok(()) => {}
@@ -103,7 +103,7 @@ pub async fn exec_user(
     env: &mut Vec<String>,
 ) -> Result<runtime::User, String> {
     let (rootfs, name) = (dir.rootfs(), name.to_owned());
-    let user = tokio::task::spawn_blocking(move || images::resolve_user(&rootfs, &name))
+    let user = support::task::spawn_blocking(move || images::resolve_user(&rootfs, &name))
         .await
         .map_err(|e| e.to_string())?
         .map_err(|e| e.full())?;

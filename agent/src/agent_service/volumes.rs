@@ -23,7 +23,7 @@ pub(super) async fn list(
         // A stack may just have been removed. After an error, its anonymous volumes follow with the next collection.
         let _ = crate::data_collector::collect(node).await;
     }
-    let listed = tokio::task::spawn_blocking(move || match request.without_sizes {
+    let listed = support::task::spawn_blocking(move || match request.without_sizes {
         _ if request.in_bin => match volumes.in_bin() {
             none if none.is_empty() => Vec::new(),
             names => volumes.list(&names),
@@ -54,7 +54,7 @@ pub(super) async fn remove(
     let removed = loop {
         let (volumes, name) = (node.volumes.clone(), request.name.clone());
         let removed =
-            tokio::task::spawn_blocking(move || volumes.remove_volume(&name, removal)).await;
+            support::task::spawn_blocking(move || volumes.remove_volume(&name, removal)).await;
         match removed.map_err(|error| Status::internal(error.to_string()))? {
             Err(VolumeError::InUse { .. }) if Instant::now() < deadline => sleep(RETRY).await,
             removed => break removed,

@@ -65,7 +65,7 @@ where
     let (reports, stream) = mpsc::channel(1);
     let progress = Arc::new(Progress::default());
     let round = round(progress.clone());
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let report = |done: Option<PullProgress>| PullProgress {
             files: progress.files.load(Ordering::Relaxed),
             bytes: progress.bytes.load(Ordering::Relaxed),

@@ -30,8 +30,7 @@ use api::convert;
 use api::proto::{AgentHistory, AgentHistoryRequest};
 use file::{NODE, service_key};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use store::{Query, Store};
 use tonic::Status;
@@ -88,7 +87,7 @@ impl History {
             return;
         };
         drop(stop);
-        let joined = tokio::task::spawn_blocking(move || thread.join().is_ok());
+        let joined = support::task::spawn_blocking(move || thread.join().is_ok());
         if !joined.await.unwrap_or(false) {
             tracing::error!("the thread that records the history failed");
         }
@@ -117,7 +116,7 @@ impl History {
         let query = Query::new(&request, rpc::now())
             .ok_or_else(|| Status::invalid_argument("the times of the history are out of range"))?;
         let stores = self.stores.clone();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = support::task::spawn_blocking(move || {
             if !request.routes.is_empty() {
                 let requests = Some(requests::read(
                     &lock(&stores).requests,

@@ -96,7 +96,7 @@ pub(super) fn read(
         target: path_of(&open_end)?,
     };
     let (sender, chunks) = mpsc::channel(4);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let produce = async {
             let result = link.run(read, &Reporter::unobserved()).await;
             drop(open_end);

@@ -77,7 +77,7 @@ impl Isolated {
         };
         let ((spec, config), netns) = rpc::blocking(configure).map_err(refused)?;
         // A task of its own, so that a cancellation removes the container only after its start.
-        let start = tokio::spawn(async move {
+        let start = support::task::spawn(async move {
             own.node
                 .runtime
                 .run(spec, config, Vec::new())
@@ -147,7 +147,7 @@ impl Isolated {
 impl Drop for Isolated {
     fn drop(&mut self) {
         let (node, dir) = (self.node.clone(), self.dir.clone());
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let clear = || {
                 crate::secret_files::remove(&dir.secrets())?;
                 node.volumes.release(&dir)?;

@@ -239,7 +239,7 @@ async fn pipe(
         .take()
         .zip(session.stdout.take())
         .ok_or_else(|| invalid("no streams"))?;
-    tokio::spawn(async move { tokio::io::copy(&mut output, &mut tokio::io::sink()).await });
+    support::task::spawn(async move { tokio::io::copy(&mut output, &mut tokio::io::sink()).await });
     let feed = async move {
         let (mut start, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = chunks.next().await.transpose()? {

@@ -76,7 +76,7 @@ impl Loans {
         let ends = loan.ended.clone().drop_guard();
         self.lock().insert(request.id.clone(), loan);
         let ((sender, stream), loans) = (mpsc::channel(1), self.clone());
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let _ = sender.send(Ok(Done {})).await;
             sender.closed().await;
             sleep(GRACE).await;
@@ -100,7 +100,7 @@ impl Loans {
         let input = ChunkReader::new(input);
         let cancel = input.canceller();
         let closed = cancel.clone().drop_guard();
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             cancel.run_until_cancelled(loan.ended.cancelled()).await;
             cancel.cancel();
         });
@@ -130,7 +130,7 @@ pub(super) fn borrow(node: &NodeContext, loan: FolderLoan) -> Result<Borrowed, S
     let listener = UnixListener::bind(&socket).map_err(failed)?;
     let ended = CancellationToken::new();
     let ends = ended.clone().drop_guard();
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let (_dir, mut connections) = (dir, JoinSet::new());
         let accept = async {
             while let Ok((stream, _)) = listener.accept().await {

@@ -87,7 +87,7 @@ impl RepositoryService {
         let (reports, stream) = mpsc::channel(1);
         let (progress, mut latest) = watch::channel(RepositoryReport::default());
         let work = work(self.0.clone(), Reporter(progress.clone()));
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let forward = async {
                 while latest.changed().await.is_ok() {
                     let report = latest.borrow_and_update().clone();

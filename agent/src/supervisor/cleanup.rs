@@ -7,10 +7,9 @@ use crate::secret_files;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
 use api::model::{CRASH_LOOP_MS, ServiceId, TaskId};
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 /// Marks a restarted task that has just ended as a repetition, unless it ran for long. Call it before saving the end.
 pub(super) fn mark_crash_loop(node: &NodeContext, task: TaskId) {
@@ -52,7 +51,7 @@ async fn remove(node: &NodeContext, task: TaskId, defers_unmounts: bool) -> Resu
         }
         remove_files(&dir, &volumes)
     };
-    match tokio::task::spawn_blocking(clean).await {
+    match support::task::spawn_blocking(clean).await {
         Ok(more) => problems.extend(more),
         Err(error) => problems.push(error.to_string()),
     }

@@ -44,7 +44,7 @@ pub(super) async fn stop(node: &NodeContext, assigned: &AssignedTask) {
 /// Waits until a container has no client, and is known to drop its stop signal. Returns `None` if it receives the signal.
 async fn until_deaf_and_unused(node: &NodeContext, id: &str, pid: i32) -> Option<()> {
     loop {
-        let has_clients = tokio::task::spawn_blocking(move || overlay::linux::has_clients(pid));
+        let has_clients = support::task::spawn_blocking(move || overlay::linux::has_clients(pid));
         let has_clients = has_clients.await.ok()?;
         match node.runtime.stop_signal(id).ok()?.delivery {
             // A program that was just starting has set its handler in time, or an init waits for signals again.

@@ -93,7 +93,7 @@ pub(super) fn take(dir: &TaskDir, revision: Revision, sources: Vec<PathBuf>) -> 
 pub(super) async fn conclude(dir: TaskDir, revision: Revision) {
     if dir.data_stamp(revision).exists() {
         // After a panic, there is no mark.
-        let _ = tokio::task::spawn_blocking(move || compare(&dir, revision)).await;
+        let _ = support::task::spawn_blocking(move || compare(&dir, revision)).await;
     }
 }
 

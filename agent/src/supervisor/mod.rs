@@ -25,7 +25,7 @@ mod task_network;
 mod task_state;
 mod templates;
 
-use api::model::Reason;
+use api::model::{Reason, RestartPolicy, START_ORDER_MS, ServiceId, TaskId, TaskState};
 pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
 pub(crate) use prepare::secret_mounts;
@@ -37,7 +37,6 @@ use crate::assignments::Desired;
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
 use api::convert;
-use api::model::{RestartPolicy, START_ORDER_MS, ServiceId, TaskId, TaskState};
 use assigned_task::{AssignedTask, assigned_tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -289,7 +288,7 @@ impl Supervisor {
         let (id, service) = (assigned.task.id, assigned.task.service);
         let (stop_grace_ms, keeps_logs) = (assigned.stop_grace_ms(), assigned.keeps_logs);
         let (node, stop) = (self.node.clone(), self.stop.clone());
-        let join = tokio::spawn(driver::drive(node, assigned, initial, changes, stop));
+        let join = support::task::spawn(driver::drive(node, assigned, initial, changes, stop));
         let handle = DriverHandle {
             desired,
             service,

@@ -19,11 +19,10 @@ use crate::volumes::Volumes;
 use api::model::{PayloadId, PayloadRef, STOP_GRACE_MS, TaskState, TaskStatus};
 use images::Image;
 use runtime::lease::LeaseTerms;
-use std::fs;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 use tokio_util::sync::CancellationToken;
 
 /// Reason why a task can't run on this node.
@@ -152,7 +151,7 @@ pub(super) async fn prepare(
         written_copies,
         payloads,
     };
-    let prepare_files = tokio::task::spawn_blocking(move || work.run());
+    let prepare_files = support::task::spawn_blocking(move || work.run());
     let attach = task_network::attach(node, assigned, owner.as_ref());
     let (network, files) = tokio::join!(attach, prepare_files);
     let (network, files) = (network?, files.unwrap_or(Err(PrepareError::Cancelled))?);
@@ -162,7 +161,7 @@ pub(super) async fn prepare(
         }
         _ => None,
     };
-    let configure = tokio::task::spawn_blocking(move || {
+    let configure = support::task::spawn_blocking(move || {
         Ok((launch.configure(&files, &network)?, network.held))
     });
     let ((mut shim, config), held) = configure.await.unwrap_or(Err(PrepareError::Cancelled))?;

@@ -42,8 +42,9 @@ impl Start {
             if let Some(sources) = sources.filter(|it| !it.is_empty()) {
                 let dir = dir.clone();
                 // After a panic, there is no stamp.
-                let taken =
-                    tokio::task::spawn_blocking(move || data_stamp::take(&dir, revision, sources));
+                let taken = support::task::spawn_blocking(move || {
+                    data_stamp::take(&dir, revision, sources)
+                });
                 let watch = taken
                     .await
                     .ok()

@@ -145,7 +145,9 @@ impl Volumes {
                 volumes.make_room();
                 all
             };
-            seen = tokio::task::spawn_blocking(pass).await.unwrap_or_default();
+            seen = support::task::spawn_blocking(pass)
+                .await
+                .unwrap_or_default();
             match seen.is_empty() {
                 true => self.bin().filled.notified().await,
                 false => tokio::time::sleep(INTERVAL).await,

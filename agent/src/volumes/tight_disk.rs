@@ -71,7 +71,7 @@ impl Volumes {
             if is_tight(self.state_dir(), 0) {
                 let volumes = self.clone();
                 // Fails only after a panic.
-                let _ = tokio::task::spawn_blocking(move || volumes.free_caches(0)).await;
+                let _ = support::task::spawn_blocking(move || volumes.free_caches(0)).await;
             }
             let interval = if !activity.is_running() {
                 IDLE_INTERVAL

@@ -31,6 +31,13 @@ impl Drop for InProgress {
 /// Runs `work` on the current thread while another thread takes over its tasks, heartbeats among them. The runtime has
 /// only as many worker threads as there are processors. On a single-threaded runtime (in tests) `work` just runs.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    let mut output = None;
+    run_blocking(Box::new(|| output = Some(work())));
+    output.expect("the work has run")
+}
+
+/// Takes a box, so that tokio's part is compiled once.
+fn run_blocking(work: Box<dyn FnOnce() + '_>) {
     let _in_progress = InProgress::begin();
     if may_hand_over_tasks() {
         tokio::task::block_in_place(work)

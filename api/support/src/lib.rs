@@ -8,5 +8,6 @@ pub mod child;
 #[cfg(target_os = "linux")]
 pub mod disk_space;
 pub mod kernel;
+pub mod task;
 
 pub use backoff::Backoff;

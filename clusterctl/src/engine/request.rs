@@ -97,7 +97,7 @@ impl Request {
         let (writer, reader) = tokio::io::duplex(4 * PIECE_MAX);
         let mut writer = BufWriter::with_capacity(PIECE_MAX, SyncIoBridge::new(writer));
         let writing =
-            tokio::task::spawn_blocking(move || write(&mut writer).and_then(|()| writer.flush()));
+            support::task::spawn_blocking(move || write(&mut writer).and_then(|()| writer.flush()));
         let end = stream::once(async { writing.await?.map(|()| Bytes::new()) });
         self.tar_stream(ReaderStream::with_capacity(reader, PIECE_MAX).chain(end))
     }
@@ -119,7 +119,7 @@ impl Request {
         let tunnel = TokioIo::new(self.route.connect().await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(tunnel).await?;
         // Errors of the connection reach the response and its body.
-        tokio::spawn(connection.with_upgrades());
+        support::task::spawn(connection.with_upgrades());
         let response = sender
             .send_request(request)
             .await

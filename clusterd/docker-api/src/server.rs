@@ -50,7 +50,7 @@ where
     let service = hyper::service::service_fn(move |request| {
         let answer = admit(&principal, request).map(&endpoints);
         // A task of its own, so that a client that disconnects interrupts no change.
-        let answer = tokio::spawn(async move { answer?.await });
+        let answer = support::task::spawn(async move { answer?.await });
         async move {
             let answer = answer
                 .await

@@ -8,7 +8,7 @@ use docker_types::VolumeOp;
 use docker_types::models::{Volume, VolumeCreateOptions, VolumePruneResponse, VolumeScopeEnum};
 use docker_types::system::Volumes;
 use engine::Engine;
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 
 pub(crate) async fn route(
     api: &Api,

@@ -123,7 +123,7 @@ pub fn load(
     mut input: Streaming<LoadImageInput>,
 ) -> ReceiverStream<Result<ImageProgress, Status>> {
     let (reports, replies) = mpsc::channel(REPORTS);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let name = match input.message().await {
             Ok(Some(LoadImageInput {
                 input: Some(Input::Name(name)),
@@ -144,7 +144,7 @@ pub fn load(
             rest: bytes::Bytes::new(),
         };
         let options = LoadOptions::default();
-        let work = tokio::task::spawn_blocking(move || {
+        let work = support::task::spawn_blocking(move || {
             let loaded = store.load(&name, archive, &options, &progress)?;
             for id in loaded.iter().map(|image| image.id.to_string()) {
                 events.publish("image", "load", &id, &[("name", &id)]);
@@ -202,7 +202,7 @@ pub fn pull(
             .push(reference.registry().to_owned());
     }
     let (reports, replies) = mpsc::channel(REPORTS);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let progress = reporter(&reports);
         let outcome = tokio::select! {
             outcome = fetcher.store().pull(&reference, &auth, &options, &progress) => outcome,
@@ -233,7 +233,7 @@ pub async fn remove(
     in_use: Vec<images::ImageId>,
 ) -> Result<RemoveImageReply, Status> {
     let work = move || store.remove(&request.reference, &in_use, request.force);
-    let removed = tokio::task::spawn_blocking(work)
+    let removed = support::task::spawn_blocking(work)
         .await
         .map_err(|error| Status::internal(format!("clusterd failed: {error}")))?
         .map_err(|error| refused(&error))?;

@@ -77,7 +77,7 @@ impl daemon_server::Daemon for Daemon {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
         // A separate task: a caller that disconnects must not leave half a cluster.
         let node = self.0.clone();
-        let made = tokio::spawn(async move { node.init(request.into_inner()).await });
+        let made = support::task::spawn(async move { node.init(request.into_inner()).await });
         let made = made
             .await
             .map_err(|e| Status::internal(format!("clusterd failed: {e}")))?;
@@ -90,7 +90,7 @@ impl daemon_server::Daemon for Daemon {
     ) -> Result<Response<Self::JoinStream>, Status> {
         let (tx, rx) = mpsc::channel(STEPS);
         let node = self.0.clone();
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let outcome = node.join(request.into_inner(), &tx).await;
             let last = match outcome {
                 Ok((done, message)) => Ok(JoinProgress {
@@ -107,7 +107,8 @@ impl daemon_server::Daemon for Daemon {
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<LeaveReply>, Status> {
         let node = self.0.clone();
-        let left = tokio::spawn(async move { node.leave(request.into_inner().force).await });
+        let left =
+            support::task::spawn(async move { node.leave(request.into_inner().force).await });
         let left = left
             .await
             .map_err(|e| Status::internal(format!("clusterd failed: {e}")))?;
@@ -130,7 +131,7 @@ impl daemon_server::Daemon for Daemon {
         let key = Zeroizing::new(request.into_inner().key);
         let node = self.0.clone();
         // A separate task: a caller that disconnects must not leave half a manager.
-        let unlocked = tokio::spawn(async move { node.unlock(&key).await });
+        let unlocked = support::task::spawn(async move { node.unlock(&key).await });
         let unlocked = unlocked
             .await
             .map_err(|e| Status::internal(format!("clusterd failed: {e}")))?;
@@ -162,7 +163,9 @@ impl daemon_server::Daemon for Daemon {
         // A separate task: a caller that disconnects must not interrupt the change.
         let (node, request) = (self.0.clone(), request.into_inner());
         let done =
-            tokio::spawn(async move { node.update_self(&request.addr, &request.manager).await });
+            support::task::spawn(
+                async move { node.update_self(&request.addr, &request.manager).await },
+            );
         let addr = done
             .await
             .map_err(|e| Status::internal(format!("clusterd failed: {e}")))?

@@ -24,7 +24,7 @@ where
 {
     let (tx, rx) = mpsc::channel(STEPS);
     let working = work(tx.clone());
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let last = working.await.map(|done| RecoverProgress {
             message: String::new(),
             done: Some(done),

@@ -52,7 +52,7 @@ async fn scrape(sources: Sources, sizes: VolumeSizes) -> Result<String, JoinErro
         async { tokio::time::timeout(PROXY_BOUND, proxy?).await.ok()? },
         async { Some(manager?.await) },
     );
-    tokio::task::spawn_blocking(move || {
+    support::task::spawn_blocking(move || {
         let mut text = Text::default();
         machine::write(&mut text, &info);
         if let Some(tasks) = tasks {

@@ -60,7 +60,7 @@ impl Listener {
             // Idle connections can't keep Prometheus out: a new one takes the place of the oldest.
             let place = places.take(peer.ip()).await;
             let scraper = scraper.clone();
-            tokio::spawn(async move {
+            support::task::spawn(async move {
                 tokio::select! {
                     () = serve_connection(scraper, stream) => {}
                     () = place.lost() => {}

@@ -6,16 +6,13 @@
 
 use super::disaster::Source;
 use super::{JOIN_BOUND, Node};
-use crate::address;
-use crate::description;
 use crate::identity::{Identity, Who};
-use crate::listen;
 use crate::membership::Membership;
+use crate::{address, description, listen};
 use anyhow::{Context, Result, bail};
-use api::convert;
-use api::message;
 use api::model::{ClusterId, Role};
 use api::proto::{RecoverDone, RecoverProgress, RestoreStart};
+use api::{convert, message};
 use manager::recovery;
 use manager::recovery::{Host, Restored};
 use raft_store::atomic_dir;
@@ -204,7 +201,7 @@ impl Node {
             port,
         };
         let open = move || Restored::open(&file, &passphrase, host, rpc::now(), start.force);
-        let mut restored = tokio::task::spawn_blocking(open).await??;
+        let mut restored = support::task::spawn_blocking(open).await??;
         let own = format!("{addr}:{port}");
         if !start.force && !source.as_ref().is_some_and(|it| it.is_rehearsal) {
             say(steps, "checking that its managers are gone").await;

@@ -61,7 +61,7 @@ async fn seal(leader: &Leader, maker: &Arc<Maker>, passphrase: &str) -> Result<B
     let failed = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
     let _one_at_a_time = leader.backups.lock().await;
     let (sealing, passphrase) = (maker.clone(), Zeroizing::new(passphrase.to_owned()));
-    let sealed = tokio::task::spawn_blocking(move || {
+    let sealed = support::task::spawn_blocking(move || {
         let file = sealing.seal(&passphrase)?;
         Ok::<_, backup::MakeError>((backup::open(&file, &passphrase)?, file))
     });

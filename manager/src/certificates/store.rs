@@ -59,7 +59,7 @@ impl<'a> Store<'a> {
     /// Changes the account's record.
     pub async fn update_account(
         &self,
-        edit: impl Fn(&State, &mut Issuer, Timestamp),
+        edit: impl Fn(&State, &mut Issuer, Timestamp) + Sync,
     ) -> Result<(), Status> {
         self.write(|state, now| {
             let mut account = plan::account(state).cloned().unwrap_or_default();
@@ -73,7 +73,7 @@ impl<'a> Store<'a> {
     pub async fn update(
         &self,
         host: &str,
-        edit: impl Fn(&State, &mut Certificate, Timestamp),
+        edit: impl Fn(&State, &mut Certificate, Timestamp) + Sync,
     ) -> Result<(), Status> {
         self.write(|state, now| {
             let mut certificate = plan::certificate(state, host).clone();
@@ -83,7 +83,7 @@ impl<'a> Store<'a> {
         .await
     }
 
-    async fn write(&self, build: impl Fn(&State, Timestamp) -> Op) -> Result<(), Status> {
+    async fn write(&self, build: impl Fn(&State, Timestamp) -> Op + Sync) -> Result<(), Status> {
         let change = |state: &State, now| match state.route_settings().directory()
             == self.settings.directory()
         {

@@ -77,7 +77,7 @@ async fn make(
     send(to, Output::Progress("encrypting".into())).await;
     let sealed = {
         let (maker, passphrase) = (maker.clone(), passphrase.clone());
-        tokio::task::spawn_blocking(move || maker.seal(&passphrase)).await
+        support::task::spawn_blocking(move || maker.seal(&passphrase)).await
     };
     let file = sealed.map_err(|e| failed(&e))?.map_err(|e| failed(&e))?;
     let file = bytes::Bytes::from(file);
@@ -88,7 +88,7 @@ async fn make(
     .await;
     let opened = {
         let (file, passphrase) = (file.clone(), passphrase.clone());
-        tokio::task::spawn_blocking(move || backup::open(&file, &passphrase)).await
+        support::task::spawn_blocking(move || backup::open(&file, &passphrase)).await
     };
     let opened = opened.map_err(|e| failed(&e))?.map_err(|e| failed(&e))?;
     let header = maker.verify(opened, &control.scratch).await;

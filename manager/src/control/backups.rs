@@ -59,7 +59,7 @@ pub async fn set_schedule(
         Some(plan) => {
             let passphrase = Zeroizing::new(request.passphrase);
             check_passphrase(&passphrase)?;
-            let made = tokio::task::spawn_blocking(move || {
+            let made = support::task::spawn_blocking(move || {
                 schedule_for(&passphrase, plan.every_ms, plan.keep, plan.dir)
             });
             let made = made.await.map_err(|e| Status::internal(e.to_string()))?;
@@ -76,10 +76,10 @@ pub async fn set_schedule(
     Ok(control.local.handle.read(show))
 }
 
-pub(super) async fn change<T: Clone>(
+pub(super) async fn change<T: Clone + Send + Sync>(
     control: &Control,
     answer: T,
-    mut what: impl FnMut(&mut api::model::Recovery),
+    mut what: impl FnMut(&mut api::model::Recovery) + Send,
 ) -> Result<T, Status> {
     control
         .change(|state, _| {

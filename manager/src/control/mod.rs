@@ -158,9 +158,9 @@ impl Control {
     }
 
     /// Makes a change in the name of the request's user.
-    async fn change<T>(
+    async fn change<T: Send>(
         &self,
-        mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
+        mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal> + Send,
     ) -> Result<T, Status> {
         let earlier = self.remarks().len();
         let checked = |state: &State, now| {
@@ -250,10 +250,10 @@ impl Control {
     }
 
     /// Like [`Self::change`], but changes of the same stack wait for each other.
-    async fn change_stack<T>(
+    async fn change_stack<T: Send>(
         &self,
         stack: &str,
-        build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
+        build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal> + Send,
     ) -> Result<T, Status> {
         let _turn = self.stacks.take(stack).await;
         self.change(build).await

@@ -71,7 +71,7 @@ pub async fn run(history: Arc<EventHistory>, file: EventFile, saved: u64, stop: 
         }
         let is_last = stop.is_cancelled();
         let syncs = is_last || sync_at.is_some_and(|at| at <= Instant::now());
-        let work = tokio::task::spawn_blocking(move || {
+        let work = support::task::spawn_blocking(move || {
             let result = saver.save().and_then(|()| match syncs {
                 true => saver.file.sync(),
                 false => Ok(()),

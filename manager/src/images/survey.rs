@@ -108,7 +108,7 @@ impl Surveys {
         } else {
             ANSWER_BOUND
         };
-        let call = tokio::spawn(async move {
+        let call = support::task::spawn(async move {
             let reply = timeout(bound, client.find(request)).await;
             match reply {
                 Ok(_) => silent.lock().remove(&id),

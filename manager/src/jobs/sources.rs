@@ -255,7 +255,11 @@ fn end(run: &mut SourceRun, result: &Result<(), String>) {
 }
 
 impl Deploy {
-    async fn update(&self, leader: &Leader, edit: impl Fn(&State, &mut SourceRun)) -> Outcome {
+    async fn update(
+        &self,
+        leader: &Leader,
+        edit: impl Fn(&State, &mut SourceRun) + Sync,
+    ) -> Outcome {
         let edit = |state: &State, source: &mut StackSource, _| {
             source
                 .runs

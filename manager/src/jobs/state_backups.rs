@@ -100,7 +100,7 @@ async fn make(leader: &Leader, schedule: &BackupSchedule) -> Result<BackupNote, 
         lanes: schedule.lanes,
     };
     let (sealing, with) = (maker.clone(), key.clone());
-    let sealed = tokio::task::spawn_blocking(move || sealing.seal_with(kdf, &with)).await;
+    let sealed = support::task::spawn_blocking(move || sealing.seal_with(kdf, &with)).await;
     let file = sealed
         .map_err(|e| e.to_string())?
         .map_err(|e| e.to_string())?;
@@ -113,7 +113,7 @@ async fn make(leader: &Leader, schedule: &BackupSchedule) -> Result<BackupNote, 
     let path = Path::new(&schedule.dir).join(name);
     let bytes = file.len() as u64;
     let target = path.clone();
-    tokio::task::spawn_blocking(move || write(&target, &file))
+    support::task::spawn_blocking(move || write(&target, &file))
         .await
         .map_err(|e| e.to_string())?
         .map_err(|e| format!("can't write {}: {e}", path.display()))?;

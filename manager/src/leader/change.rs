@@ -5,6 +5,7 @@ use crate::quorum::Quorum;
 use crate::refusal::{Refusal, propose_status};
 use api::model::{RecordContent, Timestamp};
 use api::state::{ErrorKind, Op, State, Transaction};
+use futures_util::FutureExt;
 use raft_store::ProposeError;
 use rpc::auth::Principal;
 use rpc::{blocking, now};
@@ -25,13 +26,15 @@ impl Change<()> {
     }
 }
 
+type Build<'a> = dyn FnMut(&State, Timestamp) -> Result<Vec<Op>, Refusal> + Send + 'a;
+
 /// Number of tasks above which a read runs as blocking work.
 const FEW: usize = 2_000;
 
 impl Leader {
     /// Reads the state with all writes acknowledged so far.
     pub async fn read<T>(&self, look: impl FnOnce(&State) -> T) -> Result<T, Status> {
-        self.ask().await?;
+        self.ask().boxed().await?;
         Ok(self.read_own(look))
     }
 
@@ -46,7 +49,10 @@ impl Leader {
     }
 
     /// Makes a change that has no answer and can't be refused, as the cluster's own work.
-    pub async fn commit(&self, ops: impl Fn(&State, Timestamp) -> Vec<Op>) -> Result<(), Status> {
+    pub async fn commit(
+        &self,
+        ops: impl Fn(&State, Timestamp) -> Vec<Op> + Sync,
+    ) -> Result<(), Status> {
         let build = |state: &State, now| Ok(Change::of(ops(state, now)));
         self.change_by(None, build).await
     }
@@ -55,7 +61,7 @@ impl Leader {
     pub async fn update_record<T: RecordContent + Clone + PartialEq>(
         &self,
         name: &str,
-        edit: impl Fn(&State, &mut T, Timestamp),
+        edit: impl Fn(&State, &mut T, Timestamp) + Sync,
     ) -> Result<(), Status> {
         let op = |state: &State, now| {
             let old = state.record::<T>(name)?.content;
@@ -73,11 +79,24 @@ impl Leader {
     ///
     /// A leader with a current state proposes without asking a quorum first: the write itself needs the quorum. Answers
     /// without a write (refusals, and requests that change nothing) are computed again after a quorum has answered.
-    pub async fn change_by<T>(
+    pub async fn change_by<T: Send>(
         &self,
         user: Option<&Principal>,
-        mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
+        mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal> + Send,
     ) -> Result<T, Status> {
+        let mut answer = None;
+        self.propose(user, &mut |state, now| {
+            let change = build(state, now)?;
+            answer = Some(change.answer);
+            Ok(change.ops)
+        })
+        .boxed()
+        .await?;
+        Ok(answer.expect("the last attempt has built a change"))
+    }
+
+    /// Does the work of [`Self::change_by`]. It isn't generic, so it is compiled once.
+    async fn propose(&self, user: Option<&Principal>, build: &mut Build<'_>) -> Result<(), Status> {
         self.within().await?;
         let mut term = self.local.handle.confirmed_leader_term();
         if term.is_none() {
@@ -92,9 +111,9 @@ impl Leader {
             let built = build(&state, at);
             let actor = user.and_then(|user| actor::op(&state, user));
             drop(state);
-            let Change { mut ops, answer } = match built {
-                Ok(change) if !change.ops.is_empty() => change,
-                told if term.take().is_none() => return Ok(told?.answer),
+            let mut ops = match built {
+                Ok(ops) if !ops.is_empty() => ops,
+                told if term.take().is_none() => return Ok(told.map(drop)?),
                 _ => {
                     self.ask().await?;
                     continue;
@@ -111,7 +130,7 @@ impl Leader {
                 None => self.local.handle.propose(transaction).await,
             };
             match written {
-                Ok(_) => return Ok(answer),
+                Ok(_) => return Ok(()),
                 // The state changed between reading and writing. The next attempt decides whether the request is still
                 // valid.
                 Err(ProposeError::Refused(refused))

@@ -75,7 +75,7 @@ impl Companion {
             applied: applied_tx,
             link,
         };
-        let task = tokio::spawn(supervisor.run::<S>());
+        let task = support::task::spawn(supervisor.run::<S>());
         Self {
             desired,
             applied,

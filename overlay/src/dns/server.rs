@@ -74,12 +74,12 @@ impl Server {
         let finishing = watch::Sender::new(false);
         Ok(Self {
             client,
-            udp: tokio::spawn(serve_udp(
+            udp: support::task::spawn(serve_udp(
                 Arc::new(udp),
                 resolver.clone(),
                 finishing.subscribe(),
             )),
-            tcp: tokio::spawn(serve_tcp(tcp, resolver, finishing.subscribe())),
+            tcp: support::task::spawn(serve_tcp(tcp, resolver, finishing.subscribe())),
             finishing,
         })
     }

@@ -202,7 +202,7 @@ impl Upstream {
             return self.host.run(open).await.map_err(io::Error::other)?;
         };
         let ns = own.ns.clone();
-        let opened = tokio::task::spawn_blocking(move || ns.run(|| Ok(open())));
+        let opened = support::task::spawn_blocking(move || ns.run(|| Ok(open())));
         opened.await?.map_err(io::Error::other)?
     }
 

@@ -81,11 +81,11 @@ impl Ipv6Port {
         let task = match target.protocol {
             Protocol::Tcp => {
                 let listener = tokio::net::TcpListener::from_std(socket.into())?;
-                tokio::spawn(tcp::serve(listener, target, finishing))
+                support::task::spawn(tcp::serve(listener, target, finishing))
             }
             _ => {
                 let socket = tokio::net::UdpSocket::from_std(socket.into())?;
-                tokio::spawn(udp::serve(socket, target, finishing))
+                support::task::spawn(udp::serve(socket, target, finishing))
             }
         };
         Ok(Self { accepting, task })

@@ -64,7 +64,7 @@ impl Writer {
     pub fn start(run_dir: &Path) -> Self {
         let (networks, mut changes) = watch::channel(None::<Networks>);
         let path = path(run_dir);
-        let task = tokio::spawn(async move {
+        let task = support::task::spawn(async move {
             while changes.changed().await.is_ok() {
                 let networks = changes.borrow_and_update().clone().unwrap_or_default();
                 let path = path.clone();

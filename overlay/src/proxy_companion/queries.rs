@@ -119,7 +119,11 @@ pub(super) async fn serve(
     loop {
         match listener.accept().await {
             // The daemon notices a failure by the missing answer.
-            Ok((stream, _)) => drop(tokio::spawn(answer(stream, proxy.clone(), status.clone()))),
+            Ok((stream, _)) => drop(support::task::spawn(answer(
+                stream,
+                proxy.clone(),
+                status.clone(),
+            ))),
             Err(_) => sleep(ACCEPT_PAUSE).await,
         }
     }

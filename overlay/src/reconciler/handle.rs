@@ -74,7 +74,7 @@ impl Overlay {
             dashboard: actor.watch_dashboard(),
             tunnel_path,
             proxy,
-            actor: Mutex::new(Some(tokio::spawn(actor.run()))),
+            actor: Mutex::new(Some(support::task::spawn(actor.run()))),
         })
     }
 

@@ -83,7 +83,7 @@ impl Engine {
         let (streams, mut client) = streams();
         let with_stdin = with_stdin && record.config.spec.stdin_open;
         let closes_stdin = record.config.stdin_once && !record.config.spec.tty;
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let has_ended = tokio::select! {
                 attachment = attachment => match attachment {
                     Ok(attachment) => forward(attachment, &mut client, with_stdin, closes_stdin).await,

@@ -107,7 +107,7 @@ impl Engine {
                     control: session.control(),
                 });
                 let engine = self.clone();
-                tokio::spawn(async move {
+                support::task::spawn(async move {
                     let code = forward(session, &mut client, exec.request.stdin).await;
                     engine.end_exec(&container, &exec, code);
                 });

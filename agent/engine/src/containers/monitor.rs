@@ -14,7 +14,7 @@ const LOST: i32 = 255;
 impl Engine {
     pub(super) fn monitor(&self, container: &Arc<Container>) {
         let (engine, container) = (self.clone(), container.clone());
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let exit = tokio::select! {
                 exit = engine.runtime().wait(&container.id) => exit,
                 never = engine.check_health(&container) => match never {},
@@ -87,7 +87,7 @@ impl Engine {
         pending.backoff = restart::backoff(pending.backoff, ran_for);
         let (engine, container, delay) = (self.clone(), container.clone(), pending.backoff);
         let exits = container.record().state.exits;
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             tokio::time::sleep(delay).await;
             let mut pending = container.changing.lock().await;
             let record = container.record();

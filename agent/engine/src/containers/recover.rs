@@ -67,7 +67,7 @@ impl Engine {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.release_process(&id).await;
                 let engine = self.clone();
-                tokio::task::spawn_blocking(move || engine.remove_dir(&dir));
+                support::task::spawn_blocking(move || engine.remove_dir(&dir));
             }
             Err(error) => {
                 tracing::error!(path = %dir.record().display(), %error, "can't read a container; its files stay as they are")

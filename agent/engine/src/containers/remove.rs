@@ -61,7 +61,7 @@ impl Engine {
                     tracing::info!(%error, "an anonymous volume outlives its container");
                 }
             }
-            tokio::task::spawn_blocking(move || engine.remove_dir(&dir));
+            support::task::spawn_blocking(move || engine.remove_dir(&dir));
             Ok(())
         })
         .await?;

@@ -129,12 +129,12 @@ impl Engine {
             return;
         }
         let engine = self.clone();
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
                 let engine = engine.clone();
                 let round =
-                    tokio::task::spawn_blocking(move || engine.update_or_clear_docker_folders());
+                    support::task::spawn_blocking(move || engine.update_or_clear_docker_folders());
                 if !round.await.unwrap_or(false) {
                     return;
                 }

@@ -86,7 +86,7 @@ impl Engine {
     fn unmount_plugins_later(&self, container: &Container) -> tokio::sync::oneshot::Sender<()> {
         let (end, ended) = tokio::sync::oneshot::channel();
         let (engine, id) = (self.clone(), container.id.clone());
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let _ = ended.await;
             if let Ok(container) = engine.find(&id)
                 && let Ok(_lock) = container.lock().await
@@ -170,8 +170,8 @@ pub(crate) async fn unmount(container: &Container) {
     if Arc::strong_count(&container.file_users) == 1 {
         let rootfs = container.dir.rootfs();
         // A mount that is busy stays until the next end or the removal.
-        let _ =
-            tokio::task::spawn_blocking(move || umount2(&rootfs, MntFlags::UMOUNT_NOFOLLOW)).await;
+        let _ = support::task::spawn_blocking(move || umount2(&rootfs, MntFlags::UMOUNT_NOFOLLOW))
+            .await;
     }
 }
 

@@ -97,9 +97,11 @@ impl Networks {
             tracing::error!(%error, "can't take over the local networks");
         }
         let inner = self.0.clone();
-        tokio::spawn(async move { inner.cluster.reconcile(inner.local.watch_view()).await });
+        support::task::spawn(
+            async move { inner.cluster.reconcile(inner.local.watch_view()).await },
+        );
         let local = self.local();
-        tokio::spawn(async move { local.keep_repaired(RESYNC_INTERVAL).await });
+        support::task::spawn(async move { local.keep_repaired(RESYNC_INTERVAL).await });
     }
 
     /// Gives `net` the requested links, and holds their addresses. Networks that it has already need no manager.

@@ -163,7 +163,7 @@ impl Archives {
         });
         let stop = archive.stop.clone();
         running.insert(name, Arc::downgrade(&archive));
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             let (mut shipper, mut lists) = (
                 shipper::Shipper::new(&archive),
                 archive.node.volumes.retention().watch(),

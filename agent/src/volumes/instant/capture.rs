@@ -4,8 +4,7 @@ use super::hooks::is_of;
 use super::source::{OpenSource, describe};
 use super::staging::Staging;
 use super::{InstantError, Options, PAUSE_MAX};
-use api::model::Reason;
-use api::model::Timestamp;
+use api::model::{Reason, Timestamp};
 use futures_util::future::join_all;
 use runtime::{ContainerState, Runtime, StartHold};
 use std::io;
@@ -272,7 +271,7 @@ impl<'a> Capture<'a> {
         for (mirror, open) in self.mirrors.iter().zip(self.sources) {
             let (mirror, cancel) = (mirror.clone(), cancel.clone());
             let work = move || mirror.round(writers, &|| cancel.is_cancelled());
-            let round = tokio::task::spawn_blocking(work).await?;
+            let round = support::task::spawn_blocking(work).await?;
             let round = round.map_err(|error| match error.kind() {
                 io::ErrorKind::Interrupted => InstantError::Cancelled,
                 io::ErrorKind::StorageFull => InstantError::DiskFull(open.source.to_string()),

@@ -133,7 +133,7 @@ impl Instants {
         let _cancels_the_task = cancel.clone().drop_guard();
         // A task of its own, so that the last commands run after a cancellation.
         let task = async move { instants.run(&sources, stagings, options, cancel).await };
-        tokio::spawn(task).await?
+        support::task::spawn(task).await?
     }
 
     async fn run(
@@ -145,30 +145,34 @@ impl Instants {
     ) -> Result<Snapshot, InstantError> {
         let volumes = self.volumes.clone();
         let sources = sources.to_vec();
-        let (mut stagings, opened, order, options, lack) = tokio::task::spawn_blocking(move || {
-            let mut opened = Vec::new();
-            for staging in &mut stagings {
-                opened.push(staging.source.open(&volumes)?);
-                staging.create(&options)?;
-                staging.work = Some(volumes.begin_background_work());
-            }
-            let lack = match staging::check_space(&volumes, &stagings, &opened) {
-                Err(lack @ InstantError::NoSpace { .. }) if options.may_be_in_place => Some(lack),
-                checked => checked.map(|()| None)?,
-            };
-            let open_of = |source: &Source| opened.iter().find(|open| open.source == *source);
-            for hook in options.before.iter_mut().chain(&mut options.after) {
-                let requested = sources.iter().filter_map(open_of);
-                hook.folders = requested.map(|open| open.path.clone()).collect();
-            }
-            if let Some(first) = stagings.first() {
-                hooks::save_pending(&first.dir, &options.after)?;
-            }
-            let index_of = |source: &Source| stagings.iter().position(|it| it.source == *source);
-            let order: Vec<usize> = sources.iter().filter_map(index_of).collect();
-            Ok::<_, InstantError>((stagings, opened, order, options, lack))
-        })
-        .await??;
+        let (mut stagings, opened, order, options, lack) =
+            support::task::spawn_blocking(move || {
+                let mut opened = Vec::new();
+                for staging in &mut stagings {
+                    opened.push(staging.source.open(&volumes)?);
+                    staging.create(&options)?;
+                    staging.work = Some(volumes.begin_background_work());
+                }
+                let lack = match staging::check_space(&volumes, &stagings, &opened) {
+                    Err(lack @ InstantError::NoSpace { .. }) if options.may_be_in_place => {
+                        Some(lack)
+                    }
+                    checked => checked.map(|()| None)?,
+                };
+                let open_of = |source: &Source| opened.iter().find(|open| open.source == *source);
+                for hook in options.before.iter_mut().chain(&mut options.after) {
+                    let requested = sources.iter().filter_map(open_of);
+                    hook.folders = requested.map(|open| open.path.clone()).collect();
+                }
+                if let Some(first) = stagings.first() {
+                    hooks::save_pending(&first.dir, &options.after)?;
+                }
+                let index_of =
+                    |source: &Source| stagings.iter().position(|it| it.source == *source);
+                let order: Vec<usize> = sources.iter().filter_map(index_of).collect();
+                Ok::<_, InstantError>((stagings, opened, order, options, lack))
+            })
+            .await??;
         let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);
         let captured = async {
             if lack.is_some() && !options.stop.is_empty() {
@@ -243,7 +247,7 @@ impl Instants {
         source: Source,
     ) -> Result<ExecSession, InstantError> {
         let volumes = self.volumes.clone();
-        let open = tokio::task::spawn_blocking(move || source.open(&volumes)).await??;
+        let open = support::task::spawn_blocking(move || source.open(&volumes)).await??;
         hook.folders = vec![open.path];
         let id = hook.container(&self.runtime, Duration::ZERO).await?;
         let spec = runtime::ExecSpec {
@@ -267,7 +271,7 @@ impl Instants {
         let unused = self.volumes.staging_area().unused();
         let remove = move || unused.iter().for_each(|(dir, _lock)| staging::remove(dir));
         // Fails only after a panic.
-        let _ = tokio::task::spawn_blocking(remove).await;
+        let _ = support::task::spawn_blocking(remove).await;
     }
 
     /// Runs the last commands of copies that a crash has interrupted, and deletes the staging folders that are no longer
@@ -275,11 +279,11 @@ impl Instants {
     pub fn collect(&self) {
         for (dir, lock) in self.volumes.staging_area().unused() {
             let instants = self.clone();
-            tokio::spawn(async move {
+            support::task::spawn(async move {
                 let pending = hooks::load_pending(&dir);
                 hooks::run_all(&instants.runtime, &pending, hooks::CONTAINER_WAIT).await;
                 hooks::forget_pending(&dir);
-                tokio::task::spawn_blocking(move || {
+                support::task::spawn_blocking(move || {
                     staging::remove_unless_kept(&dir, &instants.volumes);
                     drop(lock);
                 });

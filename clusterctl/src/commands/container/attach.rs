@@ -110,7 +110,7 @@ async fn pass_signals(
             break;
         }
         // Fails if the container doesn't run, which the output shows. A slow node must not delay the next signal.
-        tokio::spawn(
+        support::task::spawn(
             container
                 .request(ContainerOp::Kill)
                 .query("signal", signal)

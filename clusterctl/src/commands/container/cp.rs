@@ -171,7 +171,7 @@ async fn download(container: &Container, source: &str, args: &Args) -> Result<()
     let path = if is_dir { format!("{path}/.") } else { path };
     let archive = tar::Archive::new(SyncIoBridge::new(get(&path).await?));
     let unpack = if is_dir { unpack_folder } else { unpack_file };
-    tokio::task::spawn_blocking(move || unpack(archive, &target)).await?
+    support::task::spawn_blocking(move || unpack(archive, &target)).await?
 }
 
 /// `tar` writes nothing outside the folder, whatever the names and links in the archive are.

@@ -70,7 +70,7 @@ async fn forward(
     let (near, far) = tokio::io::duplex(PIECE_MAX);
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(near)).await?;
-    tokio::spawn(connection);
+    support::task::spawn(connection);
     // Before the call, so that the request travels with its start.
     let response = sender.send_request(request);
     let (reader, mut writer) = tokio::io::split(far);
@@ -79,7 +79,7 @@ async fn forward(
         data: data.unwrap_or_default(),
     });
     let mut output = call(client, input).await?;
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         while let Ok(Some(message)) = output.message().await {
             if writer.write_all(&message.data).await.is_err() {
                 return;

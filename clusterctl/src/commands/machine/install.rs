@@ -51,7 +51,7 @@ pub async fn plan(offer: &Offer, machines: &[&Facts]) -> Result<Vec<Step<Rc<Payl
                     None => {
                         let own = item.clone();
                         let payload = Rc::new(
-                            tokio::task::spawn_blocking(move || Payload::load(&own)).await??,
+                            support::task::spawn_blocking(move || Payload::load(&own)).await??,
                         );
                         loaded.push((item, payload.clone()));
                         payload

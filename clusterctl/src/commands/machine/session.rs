@@ -96,7 +96,7 @@ impl Session {
             command.stderr(Stdio::inherit());
         }
         let mut master = spawn(&mut command)?;
-        let messages = tokio::spawn(read_all(master.stderr.take()));
+        let messages = support::task::spawn(read_all(master.stderr.take()));
         let greeting = first_line(&mut master).await?;
         let (uid, user) = match greeting.split_whitespace().collect::<Vec<_>>()[..] {
             ["clusterctl-login", uid, user] => (uid, user),
@@ -187,7 +187,7 @@ impl Session {
         ))?;
         let _open = child.stdin.take();
         let stdout = child.stdout.take().context("ssh has no standard output")?;
-        let messages = tokio::spawn(read_all(child.stderr.take()));
+        let messages = support::task::spawn(read_all(child.stderr.take()));
         let mut lines = BufReader::new(stdout).split(b'\n');
         while let Some(line) = lines.next_segment().await? {
             show(&String::from_utf8_lossy(&line));

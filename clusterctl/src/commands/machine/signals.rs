@@ -17,7 +17,7 @@ impl Signals {
             SignalKind::hangup(),
         ] {
             let (mut signal, sender) = (signal(kind)?, sender.clone());
-            tokio::spawn(async move {
+            support::task::spawn(async move {
                 while signal.recv().await.is_some() {
                     sender.send_modify(|count| *count += 1);
                 }

@@ -7,8 +7,7 @@ use crate::commands::folder::StackArg;
 use crate::commands::level;
 use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
-use crate::screen;
-use crate::{terminal, time};
+use crate::{screen, terminal, time};
 use anyhow::{Result, ensure};
 use api::model::{LEVEL, LEVEL_0_5, Message, short_snapshot};
 use api::proto::{DeployStackReply, RollbackStackRequest};
@@ -94,7 +93,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 "Return stack {name} and this data to release {}? [y/N] ",
                 planned.restores.unwrap_or_default()
             );
-            let is_yes = tokio::task::spawn_blocking(terminal::read_yes).await??;
+            let is_yes = support::task::spawn_blocking(terminal::read_yes).await??;
             ensure!(
                 is_yes,
                 "nothing was changed; --yes answers the question in a script"

@@ -40,7 +40,7 @@ pub async fn choose<T>(
         eprintln!("  {number}  {}", copy.describe(rpc::now()));
     }
     eprint!("Enter the number of the copy to use, or nothing to cancel: ");
-    let answer = tokio::task::spawn_blocking(terminal::read_answer).await??;
+    let answer = support::task::spawn_blocking(terminal::read_answer).await??;
     let chosen = answer
         .parse()
         .ok()
@@ -75,7 +75,7 @@ pub async fn confirm<R: Clone, T>(
     }
     eprint!("{question} [y/N] ");
     ensure!(
-        tokio::task::spawn_blocking(terminal::read_yes).await??,
+        support::task::spawn_blocking(terminal::read_yes).await??,
         "nothing was changed"
     );
     Ok(call(InDoubt::Continue.request(request)).await?.into_inner())

@@ -104,7 +104,7 @@ async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> 
     let cancel = archive.canceller();
     let mut progress = Progress::start();
     progress.show_on_terminal("exporting");
-    let mut unpacking = tokio::task::spawn_blocking(move || {
+    let mut unpacking = support::task::spawn_blocking(move || {
         #[cfg(target_os = "linux")]
         volume_data::archive::unpack(&mut archive, &dir)?;
         io::copy(&mut archive, &mut io::sink())

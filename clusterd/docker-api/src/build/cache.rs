@@ -7,7 +7,7 @@ use builder::{CacheKind, CacheRecord, Prune};
 use docker_types::models::BuildPruneResponse;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 use tonic::Status;
 
 pub(super) async fn prune(api: Arc<Api>, request: Request) -> Result<Response> {

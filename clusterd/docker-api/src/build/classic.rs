@@ -11,8 +11,8 @@ use crate::protocol::response::{self, BodySender};
 use crate::protocol::{Request, Response, Result};
 use prost::Message;
 use std::sync::Arc;
+use support::task::spawn_blocking;
 use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 pub(super) async fn build(api: Arc<Api>, request: Request) -> Result<Response> {
@@ -51,7 +51,7 @@ pub(super) async fn build(api: Arc<Api>, request: Request) -> Result<Response> {
         }
         host.build(prepared, &tags).map(|built| built.id)
     });
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let _cancel_on_disconnect = guard;
         let ended = tokio::select! {
             () = client.closed() => return,

@@ -78,8 +78,8 @@ async fn call(
                 let invitation = api.buildkit.sessions.invite(&head.headers)?;
                 let (near, far) = tokio::io::duplex(PIPE_BYTES);
                 let (reader, writer) = tokio::io::split(far);
-                tokio::spawn(invitation.serve(Box::new(near)));
-                tokio::spawn(session::write_messages(messages, writer));
+                support::task::spawn(invitation.serve(Box::new(near)));
+                support::task::spawn(session::write_messages(messages, writer));
                 grpc::response(session::read_messages(reader))
             }
             "Control/DiskUsage" => {

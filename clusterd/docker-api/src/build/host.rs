@@ -120,7 +120,9 @@ impl Host for NodeHost {
             .map_err(|error| {
                 Error::Host(format!("can't listen for the SSH agent {id}: {error}"))
             })?;
-        tokio::spawn(stop.run_until_cancelled_owned(session.forward_agent(id.into(), listener)));
+        support::task::spawn(
+            stop.run_until_cancelled_owned(session.forward_agent(id.into(), listener)),
+        );
         Ok(true)
     }
 

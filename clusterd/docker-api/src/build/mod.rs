@@ -74,7 +74,7 @@ fn switch_to_http2<F: Future<Output = ()> + Send>(
     let is_http2 = request.header("upgrade") == Some("h2c");
     let pending = request.upgrade.filter(|_| is_http2);
     let pending = pending.ok_or_else(|| ApiError::invalid("the request needs Upgrade: h2c"))?;
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         if let Some(connection) = upgrade::connection(pending).await {
             serve(Box::new(connection)).await;
         }

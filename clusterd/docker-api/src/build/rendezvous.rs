@@ -34,7 +34,7 @@ impl<T: Default + Send + Sync + 'static> Rendezvous<T> {
         let value = Arc::<T>::default();
         values.insert(id.into(), Arc::downgrade(&value));
         let waiting = value.clone();
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             tokio::time::sleep(PATIENCE).await;
             drop(waiting);
         });

@@ -11,14 +11,13 @@
 
 use super::file_sync::Blocking;
 use super::frontend::{self, Frontend};
-use super::grpc;
 use super::host::NodeHost;
 use super::messages::{
     Data, Detail, FrontendRequest, Progress, RpcStatus, SolveRequest, SolveResponse,
 };
-use super::query;
 use super::rendezvous::PATIENCE;
 use super::vertexes::Vertexes;
+use super::{grpc, query};
 use crate::Api;
 use crate::protocol::ApiError;
 use builder::{Built, DockerfileError};
@@ -203,7 +202,7 @@ impl Build {
             session: Some(session),
             settings,
         };
-        let built = tokio::task::spawn_blocking(move || {
+        let built = support::task::spawn_blocking(move || {
             let builder = &host.api.builder;
             let prepared = match upload {
                 Some(pieces) => builder.prepare(&mut reader(pieces), options)?,

@@ -66,7 +66,7 @@ pub(super) fn respond(
         .boxed();
     let content_type = response::output_type(format.tty, request.version);
     if let Some(pending) = request.upgrade {
-        tokio::spawn(async move {
+        support::task::spawn(async move {
             if let Some(client) = upgrade::connection(pending).await {
                 copy(client, input, output, format.tty.then_some(keys)).await;
             }
@@ -74,7 +74,7 @@ pub(super) fn respond(
         return upgrade::agree(content_type);
     }
     let (body, response) = response::stream(content_type);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let _input = input;
         tokio::select! {
             () = async { while let Some(frame) = output.next().await && body.send(frame).await {} } => {}
@@ -156,7 +156,7 @@ pub(super) async fn forward(
         ));
     };
     let mut server = engine.connect_to_port(container, port).await?;
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let mut client = upgrade::connection(pending).await?;
         tokio::io::copy_bidirectional(&mut client, &mut server)
             .await

@@ -5,7 +5,7 @@ use crate::Api;
 use crate::image::{self, ConfigFile, HistoryEntry};
 use crate::protocol::{Request, Response, Result, response, time};
 use docker_types::container::{Config, Created};
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 
 pub(super) async fn commit(api: &Api, mut request: Request) -> Result<Response> {
     let container = api

@@ -7,7 +7,7 @@ use http::{HeaderValue, StatusCode};
 use nix::libc;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 
 fn path(request: &Request) -> Result<String> {
     request

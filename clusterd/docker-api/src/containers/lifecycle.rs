@@ -159,7 +159,7 @@ pub(super) fn wait(container: &Container, request: &Request) -> Result<Response>
         }
     });
     let (body, response) = response::stream(response::JSON);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         tokio::select! {
             code = ended => {
                 let reply = ContainerWaitResponse { status_code: code.into(), error: None };
@@ -230,7 +230,8 @@ pub(super) async fn prune(engine: &Engine, request: Request) -> Result<Response>
         {
             continue;
         }
-        let size = tokio::task::spawn_blocking(move || support::disk_space::total(&upper)).await?;
+        let size =
+            support::task::spawn_blocking(move || support::disk_space::total(&upper)).await?;
         match engine.remove(&container, false, false).await {
             Err(engine::Error::Conflict(_) | engine::Error::Forbidden(_)) => continue,
             removed => removed?,

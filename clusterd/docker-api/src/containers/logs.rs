@@ -86,7 +86,7 @@ pub(super) async fn logs(
     };
     let mut lines = open(engine, container, query).await?;
     let (body, response) = response::stream(response::output_type(format.tty, request.version));
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let send = async {
             while let Some(line) = lines.next().await {
                 let frame = match line {

@@ -19,7 +19,7 @@ use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use docker_types::{ContainerOp, ContainersOp};
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
+use support::task::spawn_blocking;
 
 pub(crate) async fn route(
     api: &Arc<Api>,

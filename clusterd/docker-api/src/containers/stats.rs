@@ -20,7 +20,7 @@ pub(super) fn stats(engine: Engine, container: Arc<Container>, request: &Request
     // Clients compute the use of the processors from two samples.
     let mut skips = !is_stream && !request.flag("one-shot") && container.status().has_process();
     let (body, response) = response::stream(response::JSON);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         let mut previous = ContainerStatsResponse {
             read: Some(time::NEVER.into()),
             cpu_stats: Some(cpu(&Usage::default(), 0)),

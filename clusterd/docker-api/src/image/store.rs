@@ -40,7 +40,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Api) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let api = api.clone();
-    tokio::task::spawn_blocking(move || work(&api)).await?
+    support::task::spawn_blocking(move || work(&api)).await?
 }
 
 /// Publishes an event of an image. Without a name, the id stands for it.

@@ -22,7 +22,7 @@ where
     F: Future<Output = Result<Vec<Message>>> + Send + 'static,
 {
     let (sender, mut reports) = mpsc::channel(QUEUE_LEN);
-    let mut work = tokio::spawn(transfer(Arc::new(move |report| {
+    let mut work = support::task::spawn(transfer(Arc::new(move |report| {
         drop(sender.try_send(report))
     })));
     let mut first = vec![title];
@@ -34,7 +34,7 @@ where
         () = tokio::time::sleep(HEADERS_BOUND) => {}
     }
     let (body, response) = response::stream(response::JSON);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         for line in first {
             body.json(&line).await;
         }

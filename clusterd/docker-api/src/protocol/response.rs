@@ -80,7 +80,7 @@ pub(crate) fn written(
     write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()> + Send + 'static,
 ) -> Response {
     let (sender, response) = stream(content_type);
-    tokio::task::spawn_blocking(move || {
+    support::task::spawn_blocking(move || {
         let mut body = BufWriter::with_capacity(128 << 10, sender.clone());
         if let Err(error) = write(&mut body).and_then(|()| body.flush()) {
             tracing::warn!(%error, "a response of the Docker API is incomplete");

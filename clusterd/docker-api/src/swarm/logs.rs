@@ -65,7 +65,7 @@ async fn logs(
         timestamps: request.flag("timestamps"),
         details: request.flag("details").then(BTreeMap::new),
     };
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         tokio::select! {
             () = writer.copy(records, &body) => {}
             () = body.closed() => {}

@@ -37,7 +37,7 @@ pub(super) async fn stream(api: &Api, request: &Request) -> Result<Response> {
     );
     let mut events = stream::iter(past).map(Ok).chain(later);
     let (body, response) = response::stream(response::JSON);
-    tokio::spawn(async move {
+    support::task::spawn(async move {
         loop {
             let left = until.map_or(Duration::MAX, |until| {
                 until

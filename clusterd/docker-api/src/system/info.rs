@@ -74,7 +74,7 @@ struct Info<S> {
 pub(super) async fn info(api: &Api) -> impl Serialize {
     let swarm = swarm::info(api).await;
     let volumes = api.engine.volumes().clone();
-    let plugins = tokio::task::spawn_blocking(move || volumes.volume_plugins()).await;
+    let plugins = support::task::spawn_blocking(move || volumes.volume_plugins()).await;
     let drivers = ["local".to_owned()]
         .into_iter()
         .chain(plugins.unwrap_or_default().into_keys());

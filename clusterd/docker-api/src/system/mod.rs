@@ -75,7 +75,7 @@ async fn disk_usage(api: &Arc<Api>, request: &Request) -> Result<DiskUsage> {
         }
         usage
     };
-    Ok(tokio::task::spawn_blocking(measure).await?)
+    Ok(support::task::spawn_blocking(measure).await?)
 }
 
 /// Blocks.

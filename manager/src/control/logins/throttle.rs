@@ -73,7 +73,7 @@ impl Throttle {
     ) -> Result<T, Status> {
         // The thread has the turn, because it continues if the call is cancelled.
         let turn = self.turn.clone().lock_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
+        let done = support::task::spawn_blocking(move || {
             let _turn = turn;
             work().map_err(|error| error.to_string())
         });

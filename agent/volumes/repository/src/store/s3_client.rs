@@ -99,7 +99,7 @@ impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
             let resolve = move || (name.as_str(), 0).to_socket_addrs();
-            let found = tokio::task::spawn_blocking(resolve).await??;
+            let found = support::task::spawn_blocking(resolve).await??;
             let allowed: Vec<_> =
                 (found.filter(|found| !is_metadata_address(found.ip()))).collect();
             if allowed.is_empty() {

@@ -270,7 +270,7 @@ async fn confirm(
     board::print(rm::logs_notice(name));
     if !is_given {
         eprint!("Give node {name} up? [y/N] ");
-        let is_yes = tokio::task::spawn_blocking(terminal::read_yes).await??;
+        let is_yes = support::task::spawn_blocking(terminal::read_yes).await??;
         ensure!(
             is_yes,
             "nothing was changed; --yes answers the question in a script"

@@ -5,6 +5,8 @@ use jiff::civil::{Date, DateTime, Time, Weekday};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use regex::Regex;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -163,9 +165,19 @@ fn number_of(word: &str, names: &[&str]) -> Option<i8> {
     i8::try_from(index + 1).ok()
 }
 
+/// Returns a pattern, which is compiled at its first use.
+fn compiled(pattern: &'static str) -> Option<Regex> {
+    static COMPILED: Mutex<BTreeMap<&str, Option<Regex>>> = Mutex::new(BTreeMap::new());
+    let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    compiled
+        .entry(pattern)
+        .or_insert_with(|| Regex::new(pattern).ok())
+        .clone()
+}
+
 /// Replaces the first match of a pattern with a space, and returns its groups. An absent group is empty.
-fn take<const GROUPS: usize>(text: &mut String, pattern: &str) -> Option<[String; GROUPS]> {
-    let found = Regex::new(pattern).ok()?.captures(text)?;
+fn take<const GROUPS: usize>(text: &mut String, pattern: &'static str) -> Option<[String; GROUPS]> {
+    let found = compiled(pattern)?.captures(text)?;
     let groups = std::array::from_fn(|index| {
         found
             .get(index + 1)

@@ -2,7 +2,7 @@
 
 use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
-use crate::jobs::standbys::{StandbyProgress, rows};
+use crate::jobs::standbys::{Results, rows};
 use crate::lookup;
 use api::findings::event_severity;
 use api::model::{
@@ -103,7 +103,7 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
 }
 
 /// Returns the findings about standbys, failovers and copies that were set aside.
-pub fn findings(progress: &StandbyProgress, volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
+pub fn findings(progress: &Results, volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let (state, observed) = (volumes.state, &volumes.observed);
     let mut found = Vec::new();
     if is_used(state) {
@@ -268,7 +268,7 @@ pub fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> M
 }
 
 struct SetNotes<'n, 'a> {
-    progress: &'n StandbyProgress,
+    progress: &'n Results,
     state: &'a State,
     observed: &'n Observed<'a>,
     set: &'n Set<'a>,
@@ -378,7 +378,7 @@ impl SetNotes<'_, '_> {
             return Some(found);
         };
         let title = self.title(volume, best);
-        let waits = self.progress.results().failovers.get(&volume.name).cloned();
+        let waits = self.progress.failovers.get(&volume.name).cloned();
         let is_automatic = self.set.policy.map(|it| it.failover) == Some(Failover::Automatic)
             && self.set.is_wanted();
         let outlook = match (promote::blocker(self.state, self.observed, self.set), waits) {
@@ -465,7 +465,7 @@ impl SetNotes<'_, '_> {
                 self.now.since_ms(rounds.taken_at.unwrap_or(rounds.since)) > overdue_ms
             });
             let lacks_image = || {
-                let results = self.progress.results();
+                let results = self.progress;
                 let mut services = self.set.group.services.values();
                 services.find_map(|service| {
                     let key = scheduler::volumes::image_key(&service.spec.template.container);

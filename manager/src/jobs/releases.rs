@@ -144,7 +144,7 @@ impl Job {
     }
 
     /// Returns the transaction that completes one volume's part of the restore point without a backup.
-    fn noted(&self, state: &State, at: usize, data: &ReleaseData) -> Vec<Op> {
+    pub fn noted(&self, state: &State, at: usize, data: &ReleaseData) -> Vec<Op> {
         self.change(state, |release| {
             let mut next = release.with_result(ReleaseResult::Deploying);
             next.data[at] = data.clone();
@@ -252,40 +252,39 @@ impl Job {
             }
         })
     }
+}
 
-    async fn try_routes(&self, leader: &Leader, release: &Release) -> Outcome {
-        let can_begin = |state: &State| {
-            let lacks_routes = |name: &String| {
-                (state.service_by_name(name))
-                    .is_none_or(|it| it.spec.served_routes().next().is_none())
-            };
-            release.untried.iter().any(lacks_routes) || !self.routes(state, rpc::now()).is_empty()
+async fn try_routes(job: &Job, leader: &Leader, release: &Release) -> Outcome {
+    let can_begin = |state: &State| {
+        let lacks_routes = |name: &String| {
+            (state.service_by_name(name)).is_none_or(|it| it.spec.served_routes().next().is_none())
         };
-        if release.is_applied() {
-            leader.wait_until(READY_BOUND, can_begin).await;
-        }
-        let asked = leader.local.handle.read(State::clone);
-        let routes = self.routes(&asked, rpc::now());
-        let wanted = routes.iter().map(|&(service, route)| {
-            let next = release
-                .service(&service.spec.name)
-                .filter(|_| !release.is_applied());
-            (service, &next.unwrap_or(&service.spec).template, route)
-        });
-        let trials = try_all(leader, &asked, &Vec::from_iter(wanted)).await;
-        let tried = Vec::from_iter(
-            routes
-                .into_iter()
-                .zip(trials)
-                .map(|(it, trial)| (it.0, it.1, trial)),
-        );
-        leader
-            .commit(|state, now| self.tried(state, &tried, now))
-            .await?;
-        match release.result {
-            ReleaseResult::Deploying => Ok(()),
-            _ => Err(Failure::new(Cause::Other, "a route doesn't answer")),
-        }
+        release.untried.iter().any(lacks_routes) || !job.routes(state, rpc::now()).is_empty()
+    };
+    if release.is_applied() {
+        leader.wait_until(READY_BOUND, can_begin).await;
+    }
+    let asked = leader.local.handle.read(State::clone);
+    let routes = job.routes(&asked, rpc::now());
+    let wanted = routes.iter().map(|&(service, route)| {
+        let next = release
+            .service(&service.spec.name)
+            .filter(|_| !release.is_applied());
+        (service, &next.unwrap_or(&service.spec).template, route)
+    });
+    let trials = try_all(leader, &asked, &Vec::from_iter(wanted)).await;
+    let tried = Vec::from_iter(
+        routes
+            .into_iter()
+            .zip(trials)
+            .map(|(it, trial)| (it.0, it.1, trial)),
+    );
+    leader
+        .commit(|state, now| job.tried(state, &tried, now))
+        .await?;
+    match release.result {
+        ReleaseResult::Deploying => Ok(()),
+        _ => Err(Failure::new(Cause::Other, "a route doesn't answer")),
     }
 }
 
@@ -302,7 +301,7 @@ impl Work for Job {
             .ok_or_else(Failure::outdated)?;
         let failure = match &self.1 {
             Step::Switch => return Err(Failure::outdated()),
-            Step::TryRoutes => return self.try_routes(leader, release.content).await,
+            Step::TryRoutes => return try_routes(self, leader, release.content).await,
             Step::Fetch(name) => match fetch(leader, &state, release.content, name).await {
                 Ok(()) => return Ok(leader.commit(|state, _| self.fetched(state)).await?),
                 Err(failure) => failure,
@@ -455,7 +454,7 @@ impl Point<'_> {
         let save = async |is_up: bool| {
             // The state may allow it soon: after a change of leader, no node is ready for a moment.
             let backup = self.backup(state, is_up).map_err(Failure::passing)?;
-            let report = backup.run(leader, None, drop).await?;
+            let report = super::backups::run(backup, leader, None, drop).await?;
             Ok(report.saved.and_then(|it| it.snapshot).unwrap_or_default())
         };
         let writers = writers(&observe(state), &self.data.volume).into_iter();

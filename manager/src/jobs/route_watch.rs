@@ -22,7 +22,7 @@ const LATEST: usize = 8;
 
 /// The update of a service to this revision.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job(ServiceId, u64);
+pub(super) struct Job(pub ServiceId, pub u64);
 
 fn is_watched(service: &Service) -> bool {
     service.proven.is_some()
@@ -103,7 +103,7 @@ struct Seen {
 }
 
 impl Seen {
-    fn add(&mut self, state: &State, service: &Service, mut requests: Vec<RouteRequest>) {
+    pub fn add(&mut self, state: &State, service: &Service, mut requests: Vec<RouteRequest>) {
         let (mut current, mut proven) = (BTreeSet::new(), BTreeSet::new());
         let worked = service.previous.as_ref().map(|spec| &spec.template);
         // The proxies also have records of releases that have failed, perhaps with the same template.
@@ -145,7 +145,7 @@ impl Seen {
     }
 
     /// Returns the reason to fail the update: at least half of the requests fail that the earlier tasks rarely failed.
-    fn verdict(&self) -> Option<String> {
+    pub fn verdict(&self) -> Option<String> {
         // A program answers with 503 while it starts, or during maintenance.
         let fails = |it: &RouteRequest| it.status >= 500 && it.status != 503;
         let page = |it: &RouteRequest| (it.method.clone(), it.host.clone(), it.path.clone());

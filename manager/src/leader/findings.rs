@@ -6,7 +6,7 @@ use crate::findings::volumes::{self, Volumes};
 use crate::findings::{
     backups, causes, data_changes, data_path, dns, jobs, load, proxies, services, sources, standbys,
 };
-use crate::jobs::standbys::StandbyProgress;
+use crate::jobs::standbys::Results;
 use crate::{backup, lookup};
 use api::convert;
 use api::findings::{of_status, settle};
@@ -90,16 +90,13 @@ pub fn all(leader: &Leader, state: &State, facts: &ClusterStatus) -> Vec<Finding
     found.extend(data_path::findings(state, &leader.overview.session_ages()));
     let twin_of = |node| leader.overview.twin(node, std::time::Instant::now());
     found.extend(crate::findings::nodes::of_reports(state, twin_of));
-    found.extend(of_workloads(&leader.standbys, state, now));
+    let standbys = leader.standbys.results().clone();
+    found.extend(of_workloads(&standbys, state, now));
     found
 }
 
 /// Returns the findings about services, volumes, routes and alerts.
-pub(crate) fn of_workloads(
-    progress: &StandbyProgress,
-    state: &State,
-    now: Timestamp,
-) -> Vec<Finding> {
+pub(crate) fn of_workloads(progress: &Results, state: &State, now: Timestamp) -> Vec<Finding> {
     let mut found = Vec::new();
     // The caller of a one-off command receives its result.
     for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {

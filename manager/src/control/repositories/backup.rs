@@ -20,7 +20,7 @@ pub async fn start(
     let plan = |state: &State| asked(state, &request, rpc::now());
     let (backup, own) = (control.read(plan).await??, control.clone());
     Ok(reported(control, |show| async move {
-        backup.run(&own, Some(&own.principal), show).await
+        crate::jobs::backups::run(backup, &own, Some(&own.principal), show).await
     }))
 }
 

@@ -2,13 +2,16 @@
 
 mod backup;
 
-pub(crate) use backup::Backup;
+pub(crate) use backup::{Backup, run};
 
 use super::{Due, Failure, History, Next, Outcome, Rules, Work, brings_policies};
 use crate::leader::Leader;
 use api::model::{NodeId, Timestamp};
 use api::state::{Event, State};
 use scheduler::volumes::{backups, observe, put};
+
+/// Time for which changes are collected before the next search for due backups.
+const SETTLE_MS: u64 = 200;
 
 /// The backup that serves this volume first, on its node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,12 +33,12 @@ impl Rules for Job {
 
     /// An attempt fails only if the state lacks its result.
     fn after(&self, outcome: &Outcome, _: &mut History, _: u64) -> Next {
-        Next::Repeat(outcome.as_ref().map_or(10_000, |()| Self::SETTLE_MS))
+        Next::Repeat(outcome.as_ref().map_or(10_000, |()| SETTLE_MS))
     }
 }
 
 impl Work for Job {
-    const SETTLE_MS: u64 = 200;
+    const SETTLE_MS: u64 = SETTLE_MS;
 
     fn matters(event: &Event, is_used: bool) -> bool {
         match event {
@@ -56,7 +59,7 @@ impl Work for Job {
         let run = (runs.remove(&(self.0.clone(), node))).ok_or_else(Failure::outdated)?;
         let backup = Backup::scheduled(&state, (volume, node), &run);
         drop(state);
-        let Err(status) = async { backup?.run(leader, None, drop).await }.await else {
+        let Err(status) = async { backup::run(backup?, leader, None, drop).await }.await else {
             return Ok(());
         };
         let reason = rpc::messages::of_status(&status).printable(1_000);

@@ -7,7 +7,7 @@ pub(crate) mod promotion;
 mod rounds;
 pub(crate) mod rows;
 
-pub(crate) use progress::StandbyProgress;
+pub(crate) use progress::{Results, StandbyProgress};
 pub use rounds::Rounds;
 use support::Backoff;
 
@@ -105,7 +105,7 @@ impl Work for Job {
         match self {
             Self::Rounds(rounds) => {
                 drop(state);
-                rounds.run(leader).await;
+                rounds::run(rounds, leader).await;
             }
             Self::Promote(set) => {
                 let begun = promotion::begin(leader, None, set, Request::AUTOMATIC).await;

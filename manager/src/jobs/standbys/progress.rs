@@ -23,7 +23,7 @@ pub(crate) struct Rounds {
     pub error: String,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Results {
     /// By the name of the volume and the standby's node.
     pub rounds: BTreeMap<(String, NodeId), Rounds>,
@@ -31,6 +31,12 @@ pub(crate) struct Results {
     pub failovers: BTreeMap<String, String>,
     /// Reasons why nodes lack images that no registry has, by node and image.
     pub images: BTreeMap<(NodeId, String), String>,
+}
+
+impl Results {
+    pub fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
+        self.rounds.get(&(volume.to_owned(), node)).cloned()
+    }
 }
 
 /// The leader's knowledge of standbys.
@@ -47,8 +53,7 @@ impl StandbyProgress {
     }
 
     pub fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
-        let key = (volume.to_owned(), node);
-        self.results().rounds.get(&key).cloned()
+        self.results().rounds(volume, node)
     }
 
     /// Returns the time of a standby's last instant, if its node reports one.
@@ -59,7 +64,7 @@ impl StandbyProgress {
     }
 
     /// Changes the rounds of these volumes on a node.
-    pub(super) fn update(&self, volumes: &[String], node: NodeId, change: impl Fn(&mut Rounds)) {
+    pub fn update(&self, volumes: &[String], node: NodeId, change: impl Fn(&mut Rounds)) {
         let mut results = self.results();
         for name in volumes {
             let rounds = results.rounds.entry((name.clone(), node));
@@ -71,7 +76,7 @@ impl StandbyProgress {
     }
 
     /// Drops the rounds of standbys that no longer exist.
-    pub(super) fn prune(&self, state: &State) {
+    pub fn prune(&self, state: &State) {
         self.results().rounds.retain(|(name, node), _| {
             let volume = state.volumes().get(name.as_str());
             volume.is_some_and(|volume| volume.standby_on(*node).is_some())
@@ -84,14 +89,14 @@ impl StandbyProgress {
     }
 
     /// Waits until a user asks for a round of a set.
-    pub(super) async fn requested(&self, set: &str) {
+    pub async fn requested(&self, set: &str) {
         let mut requests = self.requests.subscribe();
         // Never fails: `self` has the sender.
         drop(requests.wait_for(|sets| sets.contains(set)).await);
     }
 
     /// Returns true if a user has asked for a round of a set since the last call.
-    pub(super) fn take_request(&self, set: &str) -> bool {
+    pub fn take_request(&self, set: &str) -> bool {
         self.requests.send_if_modified(|sets| sets.remove(set))
     }
 }

@@ -1,6 +1,6 @@
 //! Standbys and promotions in the list of volumes.
 
-use super::StandbyProgress;
+use super::{Results, StandbyProgress};
 use api::convert;
 use api::model::{
     ClusterVolume, MoveStep, NodeId, Ranking, Standby, StandbyState, Timestamp, VolumeCopy,
@@ -34,7 +34,7 @@ pub fn add_to_rows(progress: &StandbyProgress, state: &State, rows: &mut [Volume
         let standbys =
             standbys.filter(|own| own.source.is_some() || own.state == StandbyState::Active);
         row.standbys = standbys
-            .map(|standby| self::row(progress, volume, node, standby, now))
+            .map(|standby| self::row(&progress.results(), volume, node, standby, now))
             .collect();
         let last = volume.last_move.as_ref();
         let last = last.filter(|last| last.step == MoveStep::Done && last.to == node);
@@ -53,7 +53,7 @@ impl StandbyProgress {
 
 /// Describes a standby of the copy on the node `home`.
 pub fn row(
-    progress: &StandbyProgress,
+    progress: &Results,
     volume: &ClusterVolume,
     home: NodeId,
     standby: &Standby,

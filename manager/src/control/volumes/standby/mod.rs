@@ -111,7 +111,7 @@ pub async fn sync(
         }
         let volume = find(&observed, name)?;
         let standbys = targets.iter().filter_map(|node| volume.standby_on(*node));
-        let row = |standby| rows::row(&control.standbys, volume, set.home, standby, now);
+        let row = |standby| rows::row(&control.standbys.results(), volume, set.home, standby, now);
         Ok(SyncVolumeReply {
             standbys: standbys.map(row).collect(),
             volumes: Vec::from_iter(set.group.volumes),

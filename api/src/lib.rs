@@ -31,6 +31,7 @@ pub mod requests;
 #[cfg(feature = "sabotage")]
 pub mod sabotage;
 pub mod state;
+pub mod status;
 pub mod syntax;
 pub mod template;
 pub mod text;

@@ -5,7 +5,7 @@ use crate::cli::Cli;
 use anyhow::Result;
 use api::advice;
 use api::model::Subject;
-use manager::findings;
+use planner::findings;
 
 /// Prints the diagnosis as JSON.
 ///

@@ -1,4 +1,4 @@
-//! Reads the state of this machine, for the start of the daemon and for `clusterctl doctor`. `manager::findings` judges it.
+//! Reads the state of this machine, for the start of the daemon and for `clusterctl doctor`. `planner::findings` judges it.
 
 use agent::PathTester;
 use api::model::{DataPath, Message, Severity, Subject};
@@ -36,7 +36,7 @@ pub fn machine() -> Vec<Problem> {
             fatal: true,
         }];
     }
-    let findings = manager::findings::of_machine(&Subject::machine(""), &requirements());
+    let findings = planner::findings::of_machine(&Subject::machine(""), &requirements());
     let faults = findings
         .iter()
         .filter(|found| found.severity == Severity::Fault);
@@ -108,11 +108,11 @@ pub fn defects(state_dir: &Path) -> Vec<String> {
     let mut facts = MachineFacts::default();
     if !IS_EQUIPPED.load(Ordering::Relaxed) {
         facts = requirements();
-        let is_equipped = manager::findings::defects(facts.clone()).is_empty();
+        let is_equipped = planner::findings::defects(facts.clone()).is_empty();
         IS_EQUIPPED.store(is_equipped, Ordering::Relaxed);
     }
     add_disk(&mut facts, state_dir);
-    manager::findings::defects(facts)
+    planner::findings::defects(facts)
 }
 
 /// Returns the facts about the kernel and the programs. Loads missing modules, and so leaves them out unless it is root.
@@ -278,7 +278,7 @@ mod tests {
     fn all_cgroup_versions_are_recognised() {
         let found = |mounts, controllers| {
             let findings =
-                manager::findings::of_machine(&Subject::machine(""), &cgroups(mounts, controllers));
+                planner::findings::of_machine(&Subject::machine(""), &cgroups(mounts, controllers));
             let texts = findings
                 .iter()
                 .map(|f| format!("{:?}: {}; {}", f.severity, f.cause, f.cure));

@@ -3,9 +3,12 @@
 
 use crate::control::{Control, one_off};
 use crate::dispatch::Dispatch;
+use crate::jobs::{archives, checks, dns, early_images, sources, spares, state_backups};
+use crate::leader::Leader;
 use crate::raft_rpc::hand_over;
 use crate::{jobs, node_notifier, role_reconciler, scheduling_loop};
 use api::model::NodeId;
+use planner::jobs::{backups, moves, releases, restores, route_watch, standbys};
 use raft_store::{Handle, Leadership};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -95,9 +98,9 @@ async fn lead(control: Control, dispatch: Dispatch, stop: CancellationToken) {
             me,
             stop.clone()
         ),
-        stop.run_until_cancelled(jobs::run_all(&control)),
-        stop.run_until_cancelled(jobs::run::<crate::control::Switch>(&control)),
-        stop.run_until_cancelled(jobs::run::<crate::control::clones::Job>(&control)),
+        stop.run_until_cancelled(run_all(&control)),
+        stop.run_until_cancelled(jobs::run::<planner::jobs::releases::Switch>(&control)),
+        stop.run_until_cancelled(jobs::run::<planner::clone::job::Job>(&control)),
         stop.run_until_cancelled(one_off::collect(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),
         dispatch.lead(stop.clone())
@@ -125,4 +128,26 @@ async fn resign_when_full(handle: &Handle, me: NodeId) {
             pause = RESIGN_PAUSE;
         }
     }
+}
+
+/// Runs all kinds of job until it is dropped.
+pub(crate) async fn run_all(leader: &Leader) {
+    *leader.standbys.results() = Default::default();
+    tokio::join!(
+        jobs::run::<moves::Job>(leader),
+        jobs::run::<restores::Job>(leader),
+        jobs::run::<backups::Job>(leader),
+        jobs::run::<archives::Job>(leader),
+        jobs::run::<releases::Job>(leader),
+        jobs::run::<route_watch::Job>(leader),
+        jobs::run::<early_images::Job>(leader),
+        jobs::run::<checks::Job>(leader),
+        jobs::run::<standbys::Job>(leader),
+        jobs::run::<spares::Job>(leader),
+        jobs::run::<state_backups::Job>(leader),
+        jobs::run::<crate::certificates::Slot>(leader),
+        jobs::run::<dns::Job>(leader),
+        jobs::run::<sources::Poll>(leader),
+        jobs::run::<sources::Deploy>(leader),
+    );
 }

@@ -16,21 +16,16 @@ mod bootstrap;
 pub mod ca;
 mod certificates;
 mod control;
-pub mod decisions;
 mod dispatch;
 mod dns;
-mod encryption;
 mod events;
 mod fence;
-pub mod findings;
-mod garbage_collection;
 mod http_client;
 mod images;
-mod jobs;
+pub mod jobs;
 mod leader;
 mod leader_tasks;
 mod local_node;
-mod lookup;
 mod lost_log;
 mod manager;
 mod membership_client;
@@ -41,12 +36,13 @@ mod quorum;
 mod raft_client;
 mod raft_rpc;
 pub mod recovery;
-mod refusal;
 mod role_reconciler;
 mod scheduling_loop;
-mod shared_names;
 mod sources;
+mod statuses;
 #[cfg(test)]
+#[path = "../planner/src/testing.rs"]
+#[expect(dead_code, reason = "the tests of `planner` use the rest")]
 mod testing;
 mod upstream;
 

@@ -1,7 +1,7 @@
 //! Calls with which a manager joins and leaves the managers' consensus.
 
 use crate::raft_client::client;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::convert;
 use api::model::NodeId;
 use api::proto::raft_client::RaftClient;

@@ -2,10 +2,9 @@
 
 use crate::fence::{Answer, Fence, answer, ask};
 use crate::local_node::LocalNode;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::message;
-use api::model::NodeId;
-use api::model::{Command, Message};
+use api::model::{Command, Message, NodeId};
 use futures_util::future::join_all;
 use raft_store::ManagerState;
 use rpc::dialer::Dialer;
@@ -62,7 +61,7 @@ impl Quorum {
             quorum.others += 1;
             match answer {
                 Answer::Here => {}
-                Answer::Silence(why) => quorum.down.push(crate::refusal::reason(&why)),
+                Answer::Silence(why) => quorum.down.push(crate::statuses::reason(&why)),
                 Answer::Refused(status) if status.metadata().contains_key(GONE_KEY) => {
                     fence.heard(addr, &status);
                     let down = format!("{addr} has removed this machine");

@@ -5,11 +5,12 @@
 //! may still be committed later, and two passes from one state would fill a slot twice. After such a proposal, no
 //! decision is made until an empty transaction behind it in the log has been applied.
 
-use crate::garbage_collection;
 use crate::metrics::PassCounters;
-use api::model::{RecordContent, RecordKind, Release, ReleaseResult, TaskState, Timestamp};
-use api::state::{Event, State, Transaction};
+use api::model::Timestamp;
+use api::state::{State, Transaction};
 use futures_util::{StreamExt, stream};
+use planner::garbage_collection;
+use planner::scheduling::matters;
 use raft_store::{Handle, LeaderTerm, ProposeError, WatchEvent, Watcher};
 use rpc::now;
 use std::future::Future;
@@ -124,47 +125,6 @@ async fn wait(watcher: &mut Watcher, last: Option<Instant>, next: Option<Timesta
     }
 }
 
-/// Returns whether a change can affect a decision. A task's steps between assignment and running can't, except the start of
-/// its container, for which other services may wait, and the steps of a prefetch. Nor can a new service without tasks.
-#[must_use]
-pub fn matters(event: &Event) -> bool {
-    match event {
-        Event::Task(_, Some(old), Some(new)) => {
-            let on_its_way =
-                |state: TaskState| state >= TaskState::Assigned && state < TaskState::Running;
-            !(old.desired == new.desired
-                && !new.is_prefetch()
-                && old.node == new.node
-                && old.status.pid == new.status.pid
-                && on_its_way(old.status.state)
-                && on_its_way(new.status.state))
-        }
-        Event::Service(_, None, Some(new)) => {
-            new.spec.mode.replicas() != Some(0) || !new.spec.routes.is_empty()
-        }
-        // Its services are removed with its last task, which may have ended before.
-        Event::Stack(_, Some(_), None) => true,
-        Event::Stack(_, old, Some(new)) => {
-            let before = old.as_ref().map(|old| &old.policies);
-            before.map_or(!new.policies.is_empty(), |old| *old != new.policies)
-        }
-        // No decision waits for these objects, and they are removed together with their users.
-        Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
-        Event::Repository(..) | Event::Actor(_) | Event::Work(_) => false,
-        Event::Record(key, _, new) => {
-            let release = new.as_ref().and_then(|new| Release::of(&new.body));
-            matches!(key.kind, RecordKind::RouteSettings | RecordKind::StackClone)
-                || release.is_some_and(|it| it.result != ReleaseResult::Succeeded)
-        }
-        Event::Level(..)
-        | Event::Volume(..)
-        | Event::Cluster(..)
-        | Event::Node(..)
-        | Event::Service(..)
-        | Event::Task(..) => true,
-    }
-}
-
 /// Runs one pass. `doubt` is set while a proposal of an earlier pass may still be committed.
 async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
     let Some(term) = store.term() else {
@@ -184,7 +144,7 @@ async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
         let decision = scheduler::schedule(&state, at, &mut rand::random);
         let mut others = scheduler::routes::addresses(&state);
         others.extend(garbage_collection::all(&state, at));
-        others.extend(crate::encryption::advance(&state));
+        others.extend(planner::encryption::advance(&state));
         (decision, others)
     });
     let (decision, swept) = match decided.await {
@@ -237,7 +197,9 @@ async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
 mod tests {
     use super::*;
     use crate::testing::{self, apply, running, state_of};
+    use api::model::TaskState;
     use api::model::{TaskId, TaskStatus};
+    use api::state::Event;
     use api::state::Op;
     use std::cell::{Cell, RefCell};
     use std::collections::VecDeque;

@@ -112,7 +112,7 @@ impl Policy for ManagerPolicy {
     }
 
     fn strict_workers(&self) -> bool {
-        self.handle.read(crate::lookup::are_workers_strict)
+        self.handle.read(planner::lookup::are_workers_strict)
     }
 
     fn managers(&self) -> String {

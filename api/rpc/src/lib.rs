@@ -17,7 +17,6 @@ mod clock;
 pub mod dialer;
 mod expired_certificates;
 pub mod identity;
-pub mod messages;
 pub mod places;
 pub mod proxy;
 pub mod remarks;
@@ -28,6 +27,7 @@ pub mod tcp;
 mod testing;
 pub mod tls;
 
+pub use api::status as messages;
 pub use blocking::{blocking, shut_down};
 pub use clock::now;
 

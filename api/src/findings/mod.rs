@@ -1,6 +1,6 @@
 //! Rules of findings whose facts are all in the replies of managers. Pure.
 //!
-//! The leader applies them, besides the rules in `manager/src/findings/`. clusterctl applies them only to the replies of a
+//! The leader applies them, besides the rules in `manager/planner/src/findings/`. clusterctl applies them only to the replies of a
 //! leader whose release sends no findings.
 
 pub mod cures;

@@ -1,7 +1,7 @@
 //! The one classification of what the settings of a service reach beyond its own stack.
 //!
 //! Each pattern here names all fields, so a new one doesn't compile until someone has decided on it. `_` means that it affects
-//! only the service, or that `manager::sources::limits` checks the object which it names.
+//! only the service, or that `planner::sources::limits` checks the object which it names.
 
 use super::{
     ContainerSpec, HTTP_PORT, HTTPS_PORT, HostNamespaces, Mount, MountOptions, NetworkMode,

@@ -10,7 +10,7 @@ use api::model::Severity::Fault;
 use api::model::{Diagnosis, Finding, FindingKind as Kind, Subject};
 use api::proto::control_client::ControlClient;
 use api::proto::{ListNodesRequest, NodeRow, PortUse};
-use manager::findings;
+use planner::findings;
 use rpc::auth::Origin;
 use std::time::Duration;
 use tokio::time::timeout;

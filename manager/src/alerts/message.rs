@@ -2,6 +2,7 @@
 
 use api::findings::{COMMAND_INDENT, Problem, counts, groups, problems};
 use api::model::{Finding, FindingKind, Severity, Timestamp};
+use planner::findings::alerts::duration;
 use serde::Serialize;
 use std::borrow::Borrow;
 
@@ -110,20 +111,6 @@ impl Message {
             .iter()
             .map(|line| line.replace(char::is_control, " "))
             .collect()
-    }
-}
-
-fn counted(count: u64, word: &str) -> String {
-    format!("{count} {word}{}", if count == 1 { "" } else { "s" })
-}
-
-/// Returns a duration in one unit, such as "5 minutes".
-pub fn duration(ms: u64) -> String {
-    match ms / 1_000 {
-        seconds @ 0..120 => counted(seconds, "second"),
-        seconds @ 120..7_200 => counted(seconds / 60, "minute"),
-        seconds @ 7_200..172_800 => counted(seconds / 3_600, "hour"),
-        seconds => counted(seconds / 86_400, "day"),
     }
 }
 

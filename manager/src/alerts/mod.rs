@@ -27,10 +27,7 @@ pub(crate) use marks::QUORUM_FILE;
 pub(crate) use receiver::send_test;
 
 use crate::leader::Leader;
-use api::advice;
-use api::model::{
-    Alert, Finding, FindingKind, RecordKind, Severity, Subject, SubjectKind, Timestamp,
-};
+use api::model::{Alert, RecordKind, Timestamp};
 use api::state::{Event, State};
 use marks::Marks;
 use observer::Observation;
@@ -42,9 +39,6 @@ use std::sync::Arc;
 use target::Target;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
-
-/// Number of failures in a row that is a finding.
-const FAILURES: u32 = 3;
 
 /// Current time.
 #[derive(Debug, Clone, Copy)]
@@ -112,37 +106,13 @@ fn spawn(leader: &Leader, work: impl Future<Output = ()> + Send + 'static) -> Dr
     guard
 }
 
-/// Returns a finding for each receiver that keeps failing.
-pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
-    let alerts = state.records::<Alert>();
-    let failing = alerts.filter(|alert| alert.content.delivery.failures >= FAILURES);
-    let finding = |name: &str, alert: &Alert| {
-        let since = alert.delivery.failing_since.unwrap_or(now);
-        Subject::named(SubjectKind::Alert, name, None).finding(
-            Severity::Warning,
-            FindingKind::Alert,
-            format!(
-                "alert {name} has failed for {}: {}",
-                message::duration(now.since_ms(since)),
-                alert.delivery.error
-            ),
-            advice!(
-                "repair the receiver, then test it: {command}" => alert_test(&name);
-                "if you no longer need this alert, remove it: {command}" => alert_rm(&name)
-            ),
-        )
-    };
-    failing
-        .map(|alert| finding(alert.name, alert.content))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{apply, state_of};
     use api::model::LEVEL_0_2;
     use api::state::Op;
+    use planner::findings::alerts::findings;
 
     #[test]
     fn a_receiver_that_keeps_failing_is_a_finding_until_it_succeeds() {

@@ -1,6 +1,7 @@
 //! The task of one alert: passes observations to the trackers, sends their messages, and records the results. It waits
 //! for no other alert.
 
+use super::Now;
 use super::backoff::Backoff;
 use super::formats::{self, Sender};
 use super::marks::Marks;
@@ -10,12 +11,12 @@ use super::quorum::QuorumTracker;
 use super::target::Target;
 use super::tracker::Tracker;
 use super::webhook::{self, Failure};
-use super::{FAILURES, Now};
 use crate::leader::{Change, Leader};
 use api::model::{
     Alert, AlertDelivery, AlertType, Finding, FindingKind, ReportedFinding, Timestamp,
 };
 use api::state::State;
+use planner::findings::alerts::FAILURES;
 use rpc::auth::Principal;
 use std::sync::Arc;
 use tokio::sync::watch;

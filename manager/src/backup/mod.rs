@@ -13,7 +13,6 @@
 pub(crate) mod key;
 mod list;
 mod make;
-pub(crate) mod repository;
 pub(crate) mod schedule;
 pub(crate) mod seal;
 

@@ -1,7 +1,6 @@
 //! Certificate authority of the cluster: roots, node certificates and join tokens.
 
-pub(crate) mod data_path;
-mod issue;
+pub(crate) mod issue;
 mod renew;
 mod root;
 mod rotate;

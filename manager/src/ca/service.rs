@@ -1,17 +1,16 @@
 //! Service for nodes without a certificate. The leader serves `Issue`.
 
 use super::renew::RenewError;
-use super::{CaError, Limiter, Renewal, data_path, issue, role_of, root_digest};
+use super::{CaError, Limiter, Renewal, issue, role_of, root_digest};
 use crate::fence::Fence;
-use crate::refusal::propose_status;
-use api::convert;
-use api::message;
+use crate::statuses::propose_status;
 use api::model::{
     Availability, Meta, Node, NodeCert, NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus,
 };
-use api::proto::ca_server;
-use api::proto::{GetRootRequest, IssueRequest, Issued, RenewRequest, Renewed, Root};
+use api::proto::{GetRootRequest, IssueRequest, Issued, RenewRequest, Renewed, Root, ca_server};
 use api::state::{Op, State, Transaction};
+use api::{convert, message};
+use planner::data_path;
 use raft_store::Handle;
 use rpc::auth::{Caller, Origin};
 use rpc::certificate::Certificate;

@@ -1,13 +1,13 @@
 //! The cluster's account at the CA, and the requests for renewal information.
 
-use super::backoff::{self, Kind, Setback};
 use super::client::Client;
-use super::renewal::{self, Advice};
 use super::store::{Stop, Store};
-use super::{Problem, pem, plan};
 use api::advice;
 use api::model::{Confidential, Message, Timestamp};
 use instant_acme::{Account, CertificateIdentifier, Error, ExternalAccountKey, NewAccount};
+use planner::certificates::backoff::{Kind, Setback};
+use planner::certificates::renewal::Advice;
+use planner::certificates::{Problem, backoff, pem, plan, renewal};
 use rcgen::KeyPair;
 use tonic::Status;
 

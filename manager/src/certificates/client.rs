@@ -1,7 +1,5 @@
 //! HTTPS client for the CA, and the meaning of its errors.
 
-use super::backoff::{Kind, Setback};
-use super::{DAY_MS, HOUR_MS, Problem, pem};
 use crate::http_client::body;
 use api::advice;
 use api::model::{Message, RouteSettings, Timestamp};
@@ -9,6 +7,8 @@ use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http_body::Body;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use planner::certificates::backoff::{Kind, RETRY_AFTER_MAX_MS, Setback};
+use planner::certificates::{HOUR_MS, Problem, pem};
 use rpc::dialer::root_cause;
 use rustls::RootCertStore;
 use serde::Deserialize;
@@ -22,8 +22,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the directory while a user waits.
 const TERMS_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// Longest wait that a CA can demand.
-pub(super) const RETRY_AFTER_MAX_MS: u64 = 8 * DAY_MS;
 
 /// Client of one job. Its clones share the last `Retry-After`, which the errors of instant-acme lack.
 #[derive(Clone)]

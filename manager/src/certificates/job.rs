@@ -1,12 +1,16 @@
 //! The jobs of certificates. Each can be dropped at any point: its progress is in the records.
 
-use super::plan::{self, Job};
 use super::store::Store;
 use super::{account, order, private_ca};
-use crate::jobs::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
+use crate::jobs::Work;
 use crate::leader::{Change, Leader};
 use api::model::{RecordKind, Service, Timestamp};
 use api::state::{Event, State};
+use planner::certificates::plan;
+use planner::certificates::plan::Job;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::{Due, Next, Rules};
 use std::sync::Arc;
 use tonic::Status;
 

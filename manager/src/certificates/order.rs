@@ -4,15 +4,12 @@
 //! order's status at the CA. So the job can be dropped at any point, and a later one continues the same order.
 
 use super::account::{self, bad_key};
-use super::backoff::{self, Kind, Setback};
 use super::client::{self, Client};
-use super::pem::{self, Leaf};
+use super::probe;
 use super::reachability::{self, Answer, Verdict};
 use super::store::{Stop, Store};
-use super::{Problem, limits, plan, probe, renewal, time_text};
 use crate::dns::challenge::{self, Place};
 use crate::dns::{Provider, Value};
-use crate::leader::proxies::serving_nodes;
 use api::advice;
 use api::model::{
     Certificate, CertificateAttempt, Command, DnsChallenge, DnsZone, Message, OrderOutcome,
@@ -21,6 +18,10 @@ use api::state::State;
 use instant_acme::{
     Account, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
 };
+use planner::certificates::backoff::{Kind, Setback};
+use planner::certificates::pem::Leaf;
+use planner::certificates::{Problem, backoff, limits, pem, plan, renewal, time_text};
+use planner::proxies::serving_nodes;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use std::time::Duration;
 use support::Backoff;

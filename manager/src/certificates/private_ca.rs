@@ -3,34 +3,21 @@
 //! Name constraints limit the root to reserved domains. No constraint describes all names without a dot, so such a host
 //! is added to the root, which keeps its key and its name.
 
-use super::pem::Leaf;
-use super::source::Source;
-use super::{DAY_MS, renewal};
 use crate::ca::{EARLIEST, at, backdated, serial};
 use crate::leader::Change;
-use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, PRIVATE_DOMAINS, Timestamp};
 use api::state::{Op, State};
+use planner::certificates::pem::Leaf;
+use planner::certificates::plan::{RECORD, is_extra, permits};
+use planner::certificates::source::Source;
+use planner::certificates::{DAY_MS, renewal};
+use planner::refusal::Refusal;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
 };
-
-/// Name of the root's record.
-pub(super) const RECORD: &str = "cluster";
 const ROOT_VALID_MS: u64 = 20 * 365 * DAY_MS;
 const VALID_MS: u64 = 90 * DAY_MS;
-
-/// Returns true for a private host that the root has to name.
-fn is_extra(host: &str) -> bool {
-    !host.contains('.') && !PRIVATE_DOMAINS.contains(&host)
-}
-
-/// Returns true if the stored root permits a private host.
-pub(super) fn permits(state: &State, host: &str) -> bool {
-    let root = state.record::<Issuer>(RECORD);
-    root.is_some_and(|root| !is_extra(host) || root.content.extra_hosts.iter().any(|it| it == host))
-}
 
 fn constraints(extra_hosts: &[String]) -> NameConstraints {
     let domains = PRIVATE_DOMAINS.map(|domain| GeneralSubtree::DnsName(domain.to_owned()));

@@ -1,11 +1,11 @@
 //! Checks before the CA validates a name: that all nodes answer a challenge, and that the name leads to them.
 
-use super::Problem;
 use super::reachability::{Answer, Answers};
 use crate::leader::{Leader, proxies};
 use api::advice;
 use api::model::{CertificateAttempt, HTTP_PORT};
 use futures_util::future::join_all;
+use planner::certificates::Problem;
 use reqwest::redirect::{Attempt, Policy};
 use rpc::dialer::root_cause;
 use std::collections::BTreeSet;

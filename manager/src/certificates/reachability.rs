@@ -1,9 +1,9 @@
 //! Decides from the leader's own requests for a name whether an order is worth its cost. Pure.
 
-use super::{Problem, backoff};
 use api::advice;
 use api::model::{Certificate, Command, Node};
 use api::state::State;
+use planner::certificates::{Problem, backoff};
 use std::net::IpAddr;
 use std::sync::Arc;
 

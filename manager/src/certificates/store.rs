@@ -1,11 +1,11 @@
 //! Access of a job to its records. A job belongs to one CA, and writes nothing after the settings name another.
 
-use super::backoff::Setback;
-use super::plan;
 use crate::leader::{Change, Leader};
-use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, RouteSettings, Timestamp};
 use api::state::{Op, State};
+use planner::certificates::backoff::Setback;
+use planner::certificates::plan;
+use planner::refusal::Refusal;
 use tonic::Status;
 
 /// Reason why a job ends early.
@@ -23,8 +23,8 @@ impl From<Setback> for Stop {
     }
 }
 
-impl From<super::Problem> for Stop {
-    fn from(problem: super::Problem) -> Self {
+impl From<planner::certificates::Problem> for Stop {
+    fn from(problem: planner::certificates::Problem) -> Self {
         Self::Failed(Setback::obstacle(problem))
     }
 }

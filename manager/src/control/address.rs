@@ -1,17 +1,18 @@
 //! Changes of a node's address. The node itself checks whether it has the address, and is asked at its known and at its
 //! new address.
 
-use super::{Control, lookup};
+use super::Control;
 use crate::dispatch::managers;
-use crate::refusal::{Refusal, reason};
-use api::convert;
-use api::message;
+use crate::statuses::reason;
 use api::model::{Node, NodeState};
 use api::proto::machine_client::MachineClient;
 use api::proto::{
     NoteManagersRequest, SetAddressRequest, SetNodeAddressReply, SetNodeAddressRequest,
 };
 use api::state::State;
+use api::{convert, message};
+use planner::lookup;
+use planner::refusal::Refusal;
 use rpc::messages::refusal;
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -1,14 +1,15 @@
 //! Adds, lists, tests and removes alerts. No reply contains more of a URL than its origin.
 
-use super::{Change, Control, validate};
+use super::{Change, Control};
 use crate::alerts::send_test;
 use crate::alerts::target::{self, Choices, Target};
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{Alert, LEVEL_0_2, Timestamp};
 use api::proto::{AddAlertRequest, AlertName, AlertRow, Done, ListAlertsReply, ListAlertsRequest};
 use api::state::{Op, State, Stored};
 use api::wire::read;
+use planner::refusal::Refusal;
+use planner::validate;
 use tonic::Status;
 
 /// Maximum number of alerts.
@@ -47,7 +48,7 @@ fn free_name(state: &State, name: &str, alert: &Alert) -> Result<String, Refusal
     if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(format!(
             "alerts: {}",
-            crate::refusal::OLD_MANAGER
+            planner::refusal::OLD_MANAGER
         )));
     }
     let all = || state.records::<Alert>();

@@ -3,9 +3,10 @@
 use super::Control;
 use crate::ReplyStream;
 use crate::backup::{self, Maker, PASSPHRASE_MIN};
-use crate::refusal::{Refusal, propose_status};
+use crate::statuses::propose_status;
 use api::proto::backup_output::Output;
 use api::proto::{BackupDone, BackupOutput, BackupRequest};
+use planner::refusal::Refusal;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

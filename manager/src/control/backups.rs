@@ -3,12 +3,12 @@
 use super::backup_stream::check_passphrase;
 use super::{Change, Control};
 use crate::backup::{check, schedule_for, show};
-use crate::refusal::Refusal;
 use api::model::{BackupNote, BackupSchedule};
 use api::proto::{
     Backups, ListBackupsRequest, NoteBackupReply, NoteBackupRequest, SetBackupScheduleRequest,
 };
 use api::state::{Op, State};
+use planner::refusal::Refusal;
 use tonic::Status;
 use zeroize::Zeroizing;
 
@@ -45,7 +45,7 @@ pub async fn set_schedule(
     let schedule = match request.plan {
         None => None,
         Some(plan) if !plan.repository.is_empty() => {
-            let find = |state: &State| crate::leader::repositories::find(state, &plan.repository);
+            let find = |state: &State| planner::repositories::find(state, &plan.repository);
             control.read(find).await??;
             let schedule = BackupSchedule {
                 every_ms: plan.every_ms,

@@ -2,12 +2,11 @@
 
 use super::{Change, Control};
 use crate::ca::{bring, cross_sign, laggards, make_root, root_digest};
-use crate::refusal::Refusal;
-use api::convert;
-use api::message;
 use api::model::Timestamp;
 use api::proto::{self, CaLaggard, CaStatus, GetCaRequest, RotateCaRequest};
 use api::state::{Op, State};
+use api::{convert, message};
+use planner::refusal::Refusal;
 use rpc::tls::only_certificate;
 use tonic::Status;
 use x509_parser::prelude::{FromDer, X509Certificate};

@@ -3,15 +3,15 @@
 //! The listener has checked the rights that the call claims. The rights of an account are read again here, so that a
 //! removal or a demotion applies to the next call.
 
-use super::permission::{Permission, denied};
+use super::permission::Permission;
 use super::{Control, stack_view, worker_view};
 use crate::ReplyStream;
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{Account, Service};
 use api::state::{Op, State, Transaction};
 use futures_util::future::BoxFuture;
 use http::Uri;
+use planner::refusal::{Refusal, denied};
 use rpc::auth::{Origin, OriginKind, Principal, User, authorize, effect};
 use std::borrow::Cow;
 use std::sync::Arc;

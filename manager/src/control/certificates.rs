@@ -2,12 +2,11 @@
 
 use super::{Change, Control};
 use crate::certificates;
-use crate::refusal::OLD_MANAGER;
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{LEVEL_0_2, Timestamp};
 use api::proto::{CertificateRow, GetRouteCaRequest, RetryCertificateRequest, RouteCa};
 use api::state::State;
+use planner::refusal::{OLD_MANAGER, Refusal};
 use tonic::Status;
 
 /// Returns the root for private hosts. The first call creates it, so that clients can trust it before any deploy.
@@ -37,10 +36,10 @@ pub async fn retry(
                 message!("no route has the host {host:?}"; "{command} lists the routes" => route_ls()),
             ));
         }
-        let ops = certificates::retry(state, &host, request.force, now)?;
+        let ops = planner::certificates::retry::retry(state, &host, request.force, now)?;
         Ok(Change { ops, answer: () })
     };
     control.change(retry).await?;
-    let row = |state: &State| certificates::row(state, &host, None, rpc::now());
+    let row = |state: &State| planner::certificates::report::row(state, &host, None, rpc::now());
     control.read(row).await
 }

@@ -2,17 +2,16 @@
 
 mod routes;
 
-use super::{Change, Control, validate};
-use crate::refusal::{OLD_MANAGER, Refusal};
-use crate::{encryption, findings};
-use api::convert;
-use api::message;
+use super::{Change, Control};
 use api::model::{Cluster, LEVEL_0_2, RouteSettings};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
     UpdateClusterRequest,
 };
 use api::state::{Op, State};
+use api::{convert, message};
+use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::{encryption, findings, validate};
 use tonic::Status;
 
 /// Refusal of a setting that needs a higher feature level than the cluster has.
@@ -84,7 +83,7 @@ pub async fn update(
                 spec.name.clone_from(name);
             }
             if let Some(list) = &request.closed_subnets {
-                spec.closed_subnets = super::open_ports::closed_subnets(state, &list.values)?;
+                spec.closed_subnets = planner::open_ports::closed_subnets(state, &list.values)?;
             }
             if let Some(wanted) = request.encrypt {
                 if let Some(obstacle) =
@@ -145,7 +144,7 @@ pub async fn update(
             answer.add_remarks(&probed);
             answer.add_remarks(routes::review(state, &ops)?);
             let opened =
-                super::open_ports::opened(&old.spec.closed_subnets, &cluster.spec.closed_subnets);
+                planner::open_ports::opened(&old.spec.closed_subnets, &cluster.spec.closed_subnets);
             answer.add_remarks(opened);
 
             if cluster.lock != old.lock

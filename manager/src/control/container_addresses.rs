@@ -1,11 +1,11 @@
 //! Addresses of the nodes' own containers on attachable networks.
 
 use super::{Change, Control};
-use crate::refusal::Refusal;
 use api::convert;
 use api::model::{NodeId, Role};
 use api::proto::{AddressClaim, AddressGrant, ClaimAddressesReply, ClaimAddressesRequest};
 use api::state::State;
+use planner::refusal::Refusal;
 use rpc::auth::Origin;
 use scheduler::allocate::{self, Claim};
 use tonic::{Request, Status};

@@ -1,12 +1,12 @@
 //! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing, may be old or can't run.
 
-use super::{Control, images, permission, sources};
-use crate::refusal::Refusal;
-use crate::sources::limits;
+use super::{Control, images};
 use api::model::{Message, Platform, PullPolicy, ServiceSpec, StackSpec, go_arch};
 use api::proto::DeployStackReply;
 use api::state::State;
 use api::{message, warning};
+use planner::refusal::Refusal;
+use planner::sources::limits;
 
 /// Maximum number of images that a remark names.
 const NAMES_MAX: usize = 3;
@@ -16,7 +16,7 @@ pub struct Resolved<'a> {
     stack: &'a StackSpec,
     /// The stack with `pull_policy: always` for the services of `--pull`.
     pulling: StackSpec,
-    pins: images::Pins,
+    pins: planner::images::pins::Pins,
 }
 
 impl<'a> Resolved<'a> {
@@ -54,7 +54,7 @@ impl<'a> Resolved<'a> {
         pull: &[String],
     ) -> Result<Self, Refusal> {
         let state = control.local.handle.read(State::clone);
-        let source = sources::find(&state, &stack.name)?;
+        let source = planner::sources::admission::find(&state, &stack.name)?;
         let ungiven = limits::with_ungiven_images(&state, stack, source);
         let resolved = Self::new(control, stack, &[pull, &ungiven].concat(), &[]).await;
         let pinned = resolved.pinned(&state);
@@ -73,7 +73,7 @@ impl<'a> Resolved<'a> {
                     .to_owned()),
             };
             confirmed.map_err(|reason| {
-                permission::denied(limits::ungiven_image(&stack.name, source, image, &reason))
+                planner::refusal::denied(limits::ungiven_image(&stack.name, source, image, &reason))
             })?;
         }
         for container in stack

@@ -1,12 +1,13 @@
 //! Passes a request to measure disks on to the nodes.
 
-use super::{Control, lookup};
+use super::Control;
 use crate::leader::proxies::agent;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::model::{Node, NodeState};
 use api::proto::{DiskReport, DiskReports, MeasureDisksRequest};
 use api::text::printable;
 use futures_util::future::join_all;
+use planner::lookup;
 use std::time::Duration;
 use tonic::{Code, Status};
 

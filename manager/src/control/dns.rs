@@ -1,8 +1,7 @@
 //! Adds, lists and removes zones of DNS. No reply contains their credentials.
 
 use super::{Change, Control};
-use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
-use crate::refusal::{OLD_MANAGER, Refusal};
+use crate::dns::{CACHED_MAX_MS, Provider, Value};
 use api::message;
 use api::model::{DnsProvider, DnsZone, LEVEL_0_3, Message, is_in_zone};
 use api::proto::{
@@ -10,6 +9,7 @@ use api::proto::{
 };
 use api::state::{Op, State, Stored};
 use api::wire::read;
+use planner::refusal::{OLD_MANAGER, Refusal};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use tonic::Status;
@@ -185,12 +185,12 @@ fn row(state: &State, stored: &Stored<'_, DnsZone>) -> DnsZoneRow {
         names: zone.names.clone(),
         has_failed: !zone.failure.is_empty(),
         is_changing: !zone.names.is_empty()
-            && plan::decided(state, zone, &[], now).wanted != published.addresses,
+            && planner::dns::decided(state, zone, &[], now).wanted != published.addresses,
         cached_ms: published
             .cached_until
             .within(CACHED_MAX_MS, now)
             .since_ms(now),
-        problem: crate::findings::dns::of_zone(state, stored)
+        problem: planner::findings::dns::of_zone(state, stored)
             .map(|it| it.text())
             .unwrap_or_default(),
         addresses: if zone.names.is_empty() {

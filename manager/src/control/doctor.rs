@@ -7,20 +7,20 @@
 mod probes;
 
 use super::{Control, managers};
-use crate::dispatch::MTU_MIN;
-use crate::findings::{self, Answer, Observation, Survey};
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::model::{Finding, Node, NodeState, PROBE_GROUP_MAX};
 use api::proto::machine_client::MachineClient;
 use api::proto::{DiagnoseRequest, Diagnosis, ExamineRequest};
 use api::state::State;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use planner::dispatch::members::MTU_MIN;
+use planner::findings;
+use planner::findings::{Answer, Observation, Survey};
 use rpc::dialer::{DialError, DialFault, was_not_sent};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// Timeout of a node's facts. It runs the programs of its firewall, which may wait for a lock.

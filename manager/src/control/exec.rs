@@ -3,12 +3,10 @@
 //! A worker may enter its own tasks. Unless it is strict, it may also enter tasks elsewhere that have no power over their
 //! node.
 
-use super::lookup::{self, Target};
-use super::permission::{Permission, denied};
-use super::powers::{self, Powers};
-use super::{Control, are_workers_strict};
+use super::Control;
+use super::permission::Permission;
 use crate::ReplyStream;
-use crate::refusal::{Refusal, reason};
+use crate::statuses::reason;
 use api::model::{NodeId, Task, TaskId, TaskState};
 use api::proto::agent_client::AgentClient;
 use api::proto::exec_input::Input;
@@ -16,6 +14,10 @@ use api::proto::{ExecInput, ExecOutput, ExecStart};
 use api::state::State;
 use api::{Streaming, message};
 use futures_util::{StreamExt, future, stream};
+use planner::lookup::{Target, are_workers_strict};
+use planner::powers::Powers;
+use planner::refusal::{Refusal, denied};
+use planner::{lookup, powers};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -129,7 +131,7 @@ async fn permit(control: &Control, worker: NodeId, id: TaskId) -> Result<Permiss
         .is_some_and(|template| powers::volumes(template).next().is_some());
     let other = task.node.filter(|node| *node != worker && has_volumes);
     if let Some(node) = other.and_then(|node| state.nodes().get(&node)) {
-        let answer = powers::volumes_with_options(control, node).await;
+        let answer = super::powers::volumes_with_options(control, node).await;
         with_options = answer.ok_or_else(|| {
             Refusal::first(message!(
                 "node {} doesn't list the volumes of task {}", lookup::name(node), task.name();

@@ -1,17 +1,17 @@
 //! The findings that a caller may see.
 
-pub(super) use crate::leader::findings::{all, current, facts, manager, sized};
+pub(super) use crate::leader::findings::sized;
 
 use super::{Change, Control};
 use crate::backup;
-use crate::findings::{acknowledged, backups, losses};
-use crate::leader::findings::{gather, linked, of_workloads};
-use crate::refusal::{OLD_MANAGER, Refusal};
+use crate::leader::findings::{gather, linked};
 use api::findings::of_status;
 use api::message;
 use api::model::{Finding, FindingKind, LEVEL_0_5, data_title};
 use api::proto::{ClusterStatus, Done, Findings, ListFindingsRequest, VolumePlace};
 use api::state::State;
+use planner::findings::{acknowledged, backups, losses, of_workloads};
+use planner::refusal::{OLD_MANAGER, Refusal};
 use rpc::now;
 use tonic::Status;
 
@@ -52,13 +52,14 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
             ..ClusterStatus::default()
         };
         let mut found = of_status(&only_backups, now);
-        found.extend(of_workloads(&control.standbys, state, now));
+        let standbys = control.standbys.results().clone();
+        found.extend(of_workloads(&standbys, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
         found.extend(losses::of_nodes(state, now));
         found.extend(losses::of_crowded(state));
         found.extend(backups::unprotected_state(state));
-        found.extend(crate::findings::archives::windows(state, now));
-        found.extend(crate::findings::rehearsals::proofs(state, now));
+        found.extend(planner::findings::archives::windows(state, now));
+        found.extend(planner::findings::rehearsals::proofs(state, now));
         visible(control, state, found)
     })
 }

@@ -1,9 +1,8 @@
 //! History of the use of resources and of the requests of routes, collected from the nodes that keep it.
 
-use super::permission::denied;
-use super::{Control, lookup};
+use super::Control;
 use crate::leader::{Leader, address};
-use crate::refusal::{Refusal, reason};
+use crate::statuses::reason;
 use api::convert::id_bytes;
 use api::model::{Node, NodeState, Service, Timestamp};
 use api::proto::agent_client::AgentClient;
@@ -13,6 +12,8 @@ use api::proto::{
 };
 use api::state::State;
 use futures_util::future::join_all;
+use planner::lookup;
+use planner::refusal::{Refusal, denied};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;

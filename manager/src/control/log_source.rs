@@ -5,7 +5,7 @@
 //! part of the cluster's state.
 
 use crate::local_node::LocalNode;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::Streaming;
 use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern};
 use api::model::{NodeId, NodeState, Task, TaskId};

@@ -9,11 +9,11 @@ pub(super) mod totp;
 pub(crate) use throttle::Throttle;
 
 use super::{Change, Control, users};
-use crate::refusal::Refusal;
 use api::model::{Account, LEVEL_0_5, PasswordHash, Timestamp};
 use api::proto::{Confidential, Done, LogInRequest, LoginSession};
 use api::state::State;
 use attempts::Attempt;
+use planner::refusal::Refusal;
 use rpc::auth::Principal;
 use rpc::now;
 use sessions::Token;

@@ -3,7 +3,7 @@
 use super::Control;
 use crate::raft_client::client;
 use crate::raft_rpc;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::proto::{HealthReply, HealthRequest};
 use futures_util::future::join_all;
 use raft_store::{ManagerState, Peer};

@@ -1,11 +1,12 @@
 //! Collects the metrics of a manager. Asks no node, except for the leader's confirmation by a quorum.
 
-use super::{Control, findings, lookup, shortage};
-use crate::certificates;
+use super::Control;
+use crate::leader::findings;
 use crate::metrics::{BackupMetrics, ClusterMetrics, Metrics, VolumeMetrics};
 use api::model::{ClusterVolume, CopyState, StandbyState, Timestamp};
 use api::state::State;
 use openraft::async_runtime::watch::WatchReceiver;
+use planner::{lookup, shortage};
 use scheduler::volumes::{backups, observe};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +43,7 @@ async fn cluster(control: &Control) -> Option<ClusterMetrics> {
         let completed = lookup::services(&state)
             .map(|service| (service.id, shortage::completed(&state, service, now)));
         let certificates = state.https_hosts().into_iter().map(|(host, own)| {
-            let not_after = certificates::row(&state, host, own, now).not_after;
+            let not_after = planner::certificates::report::row(&state, host, own, now).not_after;
             (
                 host.to_owned(),
                 (not_after != 0).then_some(Timestamp(not_after)),

@@ -14,7 +14,6 @@ mod certificates;
 pub(crate) mod clones;
 mod cluster;
 mod container_addresses;
-mod deploy;
 mod deploy_images;
 mod disks;
 mod dns;
@@ -22,7 +21,6 @@ mod doctor;
 mod events;
 mod exec;
 mod findings;
-mod guard;
 mod history;
 mod images;
 mod log_gaps;
@@ -36,7 +34,6 @@ mod networks;
 mod node_work;
 mod nodes;
 pub(crate) mod one_off;
-mod open_ports;
 mod past_logs;
 mod payloads;
 mod permission;
@@ -47,12 +44,11 @@ mod releases;
 mod repositories;
 mod restart;
 mod roles;
+mod route_ports;
 mod routes;
 mod scheduled_jobs;
 mod service;
 mod services;
-mod shortage;
-mod size_limit;
 mod sources;
 mod stack_locks;
 mod stack_view;
@@ -62,28 +58,16 @@ mod tasks;
 mod texts;
 mod tunnel;
 mod users;
-mod validate;
 mod volumes;
 mod worker_view;
 
-pub use deploy::{Author, Rollback, plan, postponed, rollback, single};
-pub use guard::{Verdict, judge as guard};
-pub use one_off::job::create as one_off_job;
-pub use releases::Switch;
-pub use repositories::put_back::begin as begin_put_back;
-pub use repositories::restore_plan::begin as begin_restore;
-pub use services::scaling;
-pub use stacks::removal;
-pub use volumes::files::needed;
-pub use volumes::moves::begin as begin_move;
-
 use crate::leader::{Change, Leader, actor};
-use crate::lookup::{self, are_workers_strict};
-use crate::refusal::Refusal;
 use api::model::{Message, NodeId, Timestamp};
 use api::proto::Candidates;
 use api::state::{Op, State};
 use api::{message, warning};
+use planner::refusal::Refusal;
+use planner::{deploy, guard, open_ports, size_limit};
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
 use rpc::remarks::{self, InDoubt};
@@ -169,7 +153,7 @@ impl Control {
             self.check_may_run(state, &change.ops)?;
             self.judge(state, &mut change.ops, now)?;
             size_limit::check(state, &change.ops)?;
-            one_off::check_exclusive(state, &change.ops)?;
+            planner::one_off::check_exclusive(state, &change.ops)?;
             Ok(change)
         };
         self.change_by(Some(&self.principal), checked).await
@@ -181,11 +165,11 @@ impl Control {
         if let Some((prepared, mut switch)) = deploy::postponed(state, ops, at)? {
             self.check_may_run(&prepared, &switch)?;
             self.judge(&prepared, &mut switch, at)?;
-            one_off::check_exclusive(&prepared, &switch)?;
+            planner::one_off::check_exclusive(&prepared, &switch)?;
         }
-        clones::judge(state, ops, at)?;
+        planner::clone::close::judge(state, ops, at)?;
         // These texts name the services of other stacks.
-        match crate::shared_names::judge(state, ops, at) {
+        match planner::shared_names::judge(state, ops, at) {
             judged if !self.is_limited() => self.remarks().extend(judged?),
             Ok(_) => {}
             Err(_) => {
@@ -199,7 +183,7 @@ impl Control {
         ops.splice(..0, overtaken);
         let verdict = guard::judge(state, ops, at)?;
         if let Some(stack) = &self.commit_of {
-            sources::admit_effects(state, stack, &verdict)?;
+            planner::sources::admission::admit_effects(state, stack, &verdict)?;
         }
         self.remarks().extend(
             verdict

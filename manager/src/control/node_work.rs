@@ -1,6 +1,6 @@
 //! Calls that change a node and need no transaction. Each is followed by one, so that the events name its user.
 
-use super::{Change, Control, actor, address, lookup, volumes};
+use super::{Change, Control, actor, address, volumes};
 use api::model::NodeWork;
 use api::proto::{
     CreateVolumeRequest, DataChunk, RemoveVolumeReply, RemoveVolumeRequest, SetNodeAddressReply,
@@ -8,6 +8,7 @@ use api::proto::{
 };
 use api::state::Op;
 use api::{Streaming, convert};
+use planner::lookup;
 use tonic::{Request, Status};
 
 pub async fn create_volume(

@@ -1,15 +1,16 @@
 //! Nodes: list, update, remove.
 
-use super::{Change, Control, lookup, managers, validate, volumes};
-use crate::refusal::{Refusal, propose_status};
-use api::convert;
-use api::message;
+use super::{Change, Control, managers};
+use crate::statuses::propose_status;
 use api::model::{Availability, Cluster, LEVEL_0_2, Node, NodeId, NodeState, Role};
 use api::proto::{
     self, ListNodesReply, ListNodesRequest, NodeRow, RemoveNodeReply, RemoveNodeRequest,
     UpdateNodeRequest,
 };
 use api::state::{Op, State};
+use api::{convert, message};
+use planner::refusal::Refusal;
+use planner::{lookup, validate, volumes};
 use raft_store::ManagerState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +104,7 @@ fn public_addresses(state: &State, texts: &[String]) -> Result<Vec<String>, Refu
     if state.level() < api::model::LEVEL_0_3 {
         return Err(Refusal::first(format!(
             "--public-addr: {}",
-            crate::refusal::OLD_MANAGER
+            planner::refusal::OLD_MANAGER
         )));
     }
     let read = |text: &String| {

@@ -1,16 +1,15 @@
 //! Secrets and configs: list, create, label, remove. A secret's content is never returned.
 
-use super::{Change, Control, lookup, validate};
-use crate::refusal::OLD_MANAGER;
-use crate::refusal::Refusal;
-use api::convert;
-use api::message;
+use super::{Change, Control};
 use api::model::{Command, LEVEL_0_2, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsReply, ListPayloadsRequest, PayloadData, PayloadRow,
     ReadConfigRequest, RemovePayloadReply, RemovePayloadRequest, UpdatePayloadRequest,
 };
 use api::state::{Op, State};
+use api::{convert, message};
+use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::{lookup, validate};
 use tonic::Status;
 
 fn kind(number: i32) -> Result<PayloadKind, Refusal> {

@@ -2,21 +2,12 @@
 
 use super::Control;
 use crate::ReplyStream;
-use crate::refusal::Refusal;
-use api::model::Message;
 use api::state::{Event, State};
 use futures_util::{StreamExt, stream};
+use planner::refusal::Refusal;
 use raft_store::WatchEvent;
 use tokio::sync::watch;
 use tonic::Code;
-
-/// Returns the refusal of a call that its caller may not make.
-pub fn denied(text: impl Into<Message>) -> Refusal {
-    Refusal {
-        code: Code::PermissionDenied,
-        text: text.into(),
-    }
-}
 
 /// Permission of one call. Cheap to clone.
 #[derive(Clone)]

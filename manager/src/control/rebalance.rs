@@ -1,10 +1,11 @@
 //! The call that plans or starts a rebalance.
 
-use super::{Change, Control, lookup};
-use crate::refusal::Refusal;
+use super::{Change, Control};
 use api::model::{Command, LEVEL_0_2, NodeId, Timestamp};
 use api::proto::{PlannedMove, RebalanceReply, RebalanceRequest};
 use api::state::State;
+use planner::lookup;
+use planner::refusal::Refusal;
 use scheduler::rebalance::{self, Pinned};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;

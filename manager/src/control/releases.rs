@@ -1,80 +1,33 @@
 //! Releases of stacks: list, compare, roll back, and the switch of one that has prepared.
 
-use super::deploy::{self, Author, Rollback};
-use super::{Change, Control, actor, guard, images, lookup, one_off, sources};
-use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
+use super::{Change, Control, actor, images, sources};
+use crate::jobs::Work;
 use crate::leader::Leader;
-use crate::refusal::Refusal;
-use api::model::{
-    LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
-};
+use api::model::{LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, short_snapshot};
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
     ListReleasesRequest, ReleaseImage, ReleaseRow, ReportRoutesRequest, RollbackStackRequest,
 };
-use api::state::{Event, Op, State, Stored};
+use api::state::{Event, State, Stored};
 use api::wire::Marked;
 use api::{message, warning};
+use planner::deploy::{Author, Rollback};
+use planner::jobs::agenda::History;
+use planner::jobs::failure::Outcome;
+use planner::jobs::releases::Switch;
+use planner::refusal::Refusal;
+use planner::{deploy, lookup};
 use rpc::messages::refusal;
-use scheduler::releases::is_retried;
-use scheduler::releases::steps::{self, Setback, Step};
-use std::collections::BTreeSet;
+use scheduler::releases::{is_retried, steps};
 use std::time::Duration;
 use tonic::{Code, Status};
 
 /// Longest time for which the reply to a client before 0.5.0 waits for the switch.
 const SWITCH_BOUND: Duration = Duration::from_secs(3_600);
 
-/// The switch of the release with this record.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Switch(pub String);
-
-impl Switch {
-    /// Returns the transaction that gives the services their configurations, or else the one that fails the release.
-    pub fn ops(&self, state: &State, now: Timestamp, ids: impl FnMut() -> u128) -> Vec<Op> {
-        let mut due = steps::due(state);
-        let Some((release, step)) =
-            due.find(|it| it.1 == Step::Switch && it.0.record_name() == self.0)
-        else {
-            return Vec::new();
-        };
-        let planned = deploy::switch(state, release, now, ids).and_then(|mut ops| {
-            crate::shared_names::judge(state, &ops, now)?;
-            sources::admit_release(
-                state,
-                &release.stack,
-                release.number,
-                &release.services,
-                &BTreeSet::new(),
-            )?;
-            guard::judge(state, &mut ops, now)?;
-            one_off::check_exclusive(state, &ops).map(|()| ops)
-        });
-        planned.unwrap_or_else(|refusal| {
-            let setback = Setback {
-                culprit: "",
-                reason: &refusal.text,
-                is_lasting: true,
-            };
-            vec![state.put_record(&self.0, steps::after_failure(release, &step, &setback, now))]
-        })
-    }
-}
-
-impl Rules for Switch {
-    fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let due = steps::due(state).filter(|(_, step)| *step == Step::Switch);
-        Due::used_by(due.map(|(release, _)| Self(release.record_name())))
-    }
-
-    fn after(&self, _: &Outcome, _: &mut History, _: u64) -> Next {
-        Next::Repeat(1_000)
-    }
-}
-
 impl Work for Switch {
     fn matters(event: &Event, is_used: bool) -> bool {
-        crate::jobs::releases::Job::matters(event, is_used)
+        planner::jobs::releases::Job::matters(event, is_used)
     }
 
     async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
@@ -269,7 +222,7 @@ pub async fn rollback(
         data: None,
     };
     if request.with_data && !control.principal.may_call("RestoreVolume") {
-        return Err(super::permission::denied(
+        return Err(planner::refusal::denied(
             "--data replaces the data of volumes, which only an administrator may do",
         )
         .into());
@@ -294,7 +247,8 @@ pub async fn rollback(
     let specs =
         Vec::from_iter(&lookup::rollback_target(&revived, rollback.stack, rollback.to)?.services);
     let masked = |refusal| without_cause(control, &request.stack, refusal);
-    let checked = deploy::check_route_ports(control, &specs, Some(&request.stack)).await;
+    let checked =
+        super::route_ports::check_route_ports(control, &specs, Some(&request.stack)).await;
     checked.map_err(masked)?;
     // Without a chosen build, nodes would look the name up again.
     let mut unpinned = specs.clone();
@@ -306,7 +260,7 @@ pub async fn rollback(
         let (revival, revived) = revive(state)?;
         let state = &revived;
         let target = lookup::rollback_target(state, rollback.stack, rollback.to)?;
-        sources::admit_release(
+        planner::sources::admission::admit_release(
             state,
             rollback.stack,
             target.number,

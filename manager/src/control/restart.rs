@@ -1,11 +1,12 @@
 //! Restart of a service: an update that changes no setting.
 
-use super::{Change, Control, lookup, services};
-use crate::refusal::Refusal;
+use super::{Change, Control, services};
 use api::message;
 use api::model::Service;
 use api::proto::{self, RestartServiceRequest};
 use api::state::Op;
+use planner::lookup;
+use planner::refusal::Refusal;
 use tonic::Status;
 
 pub async fn restart(

@@ -1,13 +1,15 @@
 //! Promotion and demotion of nodes. Only the desired role is written here. The node and the leader apply it, and
 //! continue after a crash of either.
 
-use super::{Change, Control, lookup};
+use super::{Change, Control};
 use crate::raft_rpc::hand_over;
-use crate::refusal::{Refusal, propose_status};
+use crate::statuses::propose_status;
 use api::convert;
 use api::model::Role;
 use api::proto::{self, SetNodeRoleReply, SetNodeRoleRequest};
 use api::state::Op;
+use planner::lookup;
+use planner::refusal::Refusal;
 use rpc::proxy::retry_elsewhere;
 use tonic::Status;
 

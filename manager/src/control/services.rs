@@ -1,19 +1,17 @@
 //! Services: list, create, update, scale, roll back, remove.
 
-use super::{Change, Control, deploy, images, lookup, shortage, sources, validate};
-use crate::findings::health::Severities;
-use crate::refusal::Refusal;
-use api::convert;
-use api::model::Reason;
-use api::model::{
-    LEVEL_0_2, Service, ServiceId, StackService, Timestamp, UpdateState, UpdateStatus,
-};
+use super::{Change, Control, images, sources};
+use api::model::{LEVEL_0_2, Reason, Service, StackService, Timestamp, UpdateState, UpdateStatus};
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
     RemoveServiceRequest, RollbackServiceRequest, ScaleServiceRequest, ServiceRow,
 };
 use api::state::{Op, State, Transaction};
-use bytes::Bytes;
+use planner::findings::health::Severities;
+use planner::lookup::task_ids;
+use planner::refusal::Refusal;
+use planner::services::scaling;
+use planner::{deploy, lookup, shortage};
 use rpc::now;
 use scheduler::releases::progress;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,46 +110,13 @@ pub async fn scale(
     get(control, |state| state.services().get(&id).cloned())
 }
 
-/// Returns the change that gives a service this number of replicas.
-///
-/// # Errors
-/// If the service doesn't exist or the number is too large.
-pub fn scaling(state: &State, name: &str, replicas: u32) -> Result<(Vec<Op>, ServiceId), Refusal> {
-    let service = lookup::service(state, name)?;
-    let mut spec = service.spec.clone();
-    if spec.mode.replicas().is_none() {
-        return Err(Refusal::invalid(format!(
-            "service {name} is {}: it runs one task on each suitable node, and can't be scaled",
-            spec.mode.as_str()
-        )));
-    }
-    spec.mode.scale(replicas);
-    let mut problems = Vec::new();
-    validate::service(&spec, &mut problems);
-    if !problems.is_empty() {
-        return Err(Refusal::invalid(problems.join("\n")));
-    }
-    let ops = if spec == service.spec {
-        Vec::new()
-    } else {
-        vec![Op::UpdateService {
-            id: service.id,
-            spec: Box::new(spec),
-            vips: service.vips.clone(),
-            at_revision: service.meta.revision,
-            update: None,
-        }]
-    };
-    Ok((ops, service.id))
-}
-
 pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto::Service, Status> {
     let service = request
         .service
         .ok_or_else(|| Status::invalid_argument("the request has no service"))?;
     let service = StackService::try_from(service).map_err(Refusal::from)?;
     let name = service.spec.name.clone();
-    deploy::check_route_ports(control, &[&service.spec], None).await?;
+    super::route_ports::check_route_ports(control, &[&service.spec], None).await?;
     let pins = images::resolve(control, vec![&service.spec]).await;
     control
         .change(|state, at| {
@@ -227,7 +192,7 @@ fn admit_previous(
     if let (Some(stack), Some(spec)) = (&service.spec.stack, service.previous.as_deref())
         && let Some(number) = state.release_of(service, &spec.template)
     {
-        sources::admit_release(
+        planner::sources::admission::admit_release(
             state,
             stack,
             number,
@@ -270,13 +235,6 @@ pub(super) fn get(
     service
         .map(|service| without_credentials(&service))
         .ok_or_else(|| Status::not_found("the service was removed meanwhile"))
-}
-
-/// Returns the ids of a service's tasks, ended ones included.
-pub fn task_ids(state: &State, service: ServiceId) -> impl Iterator<Item = Bytes> {
-    state
-        .tasks_of_service(service)
-        .map(|task| convert::id_bytes(task.id.0))
 }
 
 pub async fn remove(

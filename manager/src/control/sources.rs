@@ -1,14 +1,13 @@
 //! Links stacks to Git repositories, and shows their runs. Of a source's secrets, replies contain only that of its webhook.
 
-use super::{Change, Control, powers, validate};
+use super::{Change, Control};
 use crate::leader::address;
-use crate::refusal::{OLD_MANAGER, Refusal, reason};
-use crate::sources::settings::{self, Remote};
-use crate::sources::{git, limits, output, plan, results};
+use crate::sources::{git, output};
+use crate::statuses::reason;
 use api::message;
 use api::model::{
-    Command, Confidential, LEVEL_0_3, LEVEL_0_4, ServiceSpec, SourceRun, SourceSecrets,
-    SourceSettings, StackSource, StackSpec,
+    Confidential, LEVEL_0_3, LEVEL_0_4, ServiceSpec, SourceSecrets, SourceSettings, StackSource,
+    StackSpec,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{
@@ -16,6 +15,11 @@ use api::proto::{
     SourceOutput, SourceOutputRequest, SourceRow, SyncStackRequest,
 };
 use api::state::{Op, State};
+use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::sources::admission::find;
+use planner::sources::settings::Remote;
+use planner::sources::{limits, plan, results, settings};
+use planner::{powers, validate};
 use ring::hmac;
 use rpc::proxy::STALE_HEADER;
 use std::collections::BTreeSet;
@@ -26,30 +30,6 @@ const SOURCES_MAX: usize = 500;
 /// Limit for a source's token, variables and logins together.
 const SECRET_BYTES_MAX: usize = 256 << 10;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-
-pub(super) fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
-    let missing = || {
-        Refusal::not_found(
-            message!("stack {stack:?} has no source"; "{command} lists those that have one" => stack_source(None)),
-        )
-    };
-    Ok(state.record(stack).ok_or_else(missing)?.content)
-}
-
-/// Returns the run that a deploy belongs to, if the source may deploy this stack.
-pub(super) fn admit<'a>(
-    state: &'a State,
-    stack: &StackSpec,
-    number: u64,
-    with_options: &BTreeSet<String>,
-) -> Result<&'a SourceRun, Refusal> {
-    let source = find(state, &stack.name)?;
-    let run = source.running().filter(|run| run.number == number);
-    let run = run
-        .ok_or_else(|| Refusal::first(format!("run {number} of stack {} has ended", stack.name)))?;
-    limits::problems(state, stack, source, with_options)
-        .map_or(Ok(run), |text| Err(super::permission::denied(text)))
-}
 
 /// Returns the volumes that have driver options on a node, if the limits of a source depend on them for these services.
 pub(super) async fn volumes_with_options(
@@ -69,7 +49,7 @@ pub(super) async fn volumes_with_options(
     let asked = state
         .nodes()
         .values()
-        .map(|node| powers::volumes_with_options(control, node));
+        .map(|node| super::powers::volumes_with_options(control, node));
     let answers = futures_util::future::join_all(asked).await.into_iter();
     let assumed = || {
         limits::given_options(&state, stack)
@@ -79,60 +59,6 @@ pub(super) async fn volumes_with_options(
     answers
         .flat_map(|answer| answer.unwrap_or_else(assumed))
         .collect()
-}
-
-/// Refuses the configurations of a release if they need a permission that the stack's source no longer has.
-pub(super) fn admit_release(
-    state: &State,
-    stack: &str,
-    number: u32,
-    specs: &[ServiceSpec],
-    with_options: &BTreeSet<String>,
-) -> Result<(), Refusal> {
-    limits::of_release(state, stack, number, specs, with_options)
-        .map_or(Ok(()), |text| Err(Refusal::first(text)))
-}
-
-/// Refuses a commit whose effects would need a warning, unless an administrator has allowed that commit.
-pub(super) fn admit_effects(
-    state: &State,
-    stack: &str,
-    verdict: &super::Verdict,
-) -> Result<(), Refusal> {
-    let Some(command) = limits::allow_commit_command(stack, find(state, stack)?) else {
-        return Ok(());
-    };
-    let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
-    let foreign = "it affects a service of another stack";
-    let mut effects = Vec::from_iter(surprising.map(|it| {
-        if it.stack.as_deref() == Some(stack) {
-            &it.text
-        } else {
-            foreign
-        }
-    }));
-    effects.extend(
-        verdict
-            .exclusive
-            .iter()
-            .filter(|it| it.spec.stack.as_deref() != Some(stack))
-            .map(|_| foreign),
-    );
-    let Some(first) = effects.first() else {
-        return Ok(());
-    };
-    let more = match effects.len() {
-        1 => String::new(),
-        count => format!(
-            " (and {} more, which {} shows)",
-            count - 1,
-            Command::deploy_plan()
-        ),
-    };
-    Err(super::permission::denied(message!(
-        "a commit may not take data or its protection away, or admit more clients: {first}{more}.";
-        "Change the commit, or if that is intended run {command}" => command
-    )))
 }
 
 pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkStackReply, Status> {

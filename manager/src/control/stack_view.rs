@@ -3,13 +3,14 @@
 //! Calls that look up names read [`view`]. The other replies are cut down here. Status and nodes are built again from the
 //! fields that such a user may see, so a new field stays hidden until it is named.
 
-use super::{Control, lookup, redact};
+use super::{Control, redact};
 use api::convert;
 use api::model::{Network, Record, RecordContent};
 use api::proto::{
     ClusterStatus, ListNodesReply, ListStacksReply, ListVolumesReply, NodeDescription, VolumeRow,
 };
 use api::state::{State, Tables};
+use planner::lookup;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,20 +1,18 @@
 //! Stacks: list, deploy, remove.
 
 use super::deploy_images::Resolved;
-use super::services::task_ids;
-use super::{Change, Control, actor, clones, deploy, lookup, releases, sources};
-use crate::refusal::Refusal;
-use crate::sources::handover;
-use api::model::{
-    CloneStep, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, RemovedStack, ServiceMode, StackClone, StackSource,
-    StackSpec,
-};
+use super::{Change, Control, actor, clones, releases, sources};
+use api::model::{LEVEL_0_4, LEVEL_0_5, RemovedStack, StackSource, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
 };
 use api::state::{Op, State};
 use api::wire::Marked;
+use planner::deploy;
+use planner::refusal::Refusal;
+use planner::sources::handover;
+use planner::stacks::{check_client_level, removal};
 use rpc::{blocking, now};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -42,7 +40,7 @@ pub async fn list(control: &Control, _: ListStacksRequest) -> Result<ListStacksR
 /// Reads the stack of a deploy, and closes it if it is a copy.
 fn admit(control: &Control, spec: api::proto::StackSpec) -> Result<StackSpec, Refusal> {
     let spec = StackSpec::try_from(spec)?;
-    let (spec, remark) = control.read_own(|state| clones::admit(state, spec))?;
+    let (spec, remark) = control.read_own(|state| planner::clone::admit(state, spec))?;
     control.remarks().extend(remark);
     Ok(spec)
 }
@@ -60,7 +58,7 @@ pub async fn deploy(
             let pinned = images.pinned(state);
             let (mut ops, mut reply) =
                 deploy::dry_run(state, &pinned, request.show_values, now(), rand::random)?;
-            ops.extend(clones::adopt(state, &pinned)?);
+            ops.extend(planner::clone::adopt(state, &pinned)?);
             control.judge(state, &mut ops, now())?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
@@ -116,7 +114,7 @@ async fn apply(
 ) -> Result<DeployStackReply, Status> {
     let run = |state: &State| match request.source_run {
         0 => Ok(None),
-        number => sources::admit(state, spec, number, with_options)
+        number => planner::sources::admission::admit(state, spec, number, with_options)
             .cloned()
             .map(Some),
     };
@@ -157,11 +155,11 @@ async fn apply(
             ..=SMALL => plan(),
             _ => blocking(plan),
         }?;
-        ops.extend(clones::adopt(state, &pinned)?);
+        ops.extend(planner::clone::adopt(state, &pinned)?);
         images.annotate(state, &pinned, &mut answer);
         // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
         if let Some((number, digest)) = answer.release.zip(digest.clone()) {
-            let mut source = sources::find(state, &spec.name)?.clone();
+            let mut source = planner::sources::admission::find(state, &spec.name)?.clone();
             if let Some(run) = source.runs.first_mut() {
                 (run.release, run.inputs, run.digest) = (number, inputs.clone(), digest);
             }
@@ -184,33 +182,13 @@ fn for_level(control: &Control, level: u32, mut reply: DeployStackReply) -> Depl
     reply
 }
 
-/// Refuses the deploy of a client that has ignored `x-routes`, if that would remove routes.
-pub(super) fn check_client_level(
-    state: &State,
-    stack: &StackSpec,
-    level: u32,
-) -> Result<(), Refusal> {
-    let mut wanted = stack.services.values();
-    if level >= LEVEL_0_2 || wanted.any(|service| !service.spec.routes.is_empty()) {
-        return Ok(());
-    }
-    let mut services = state.services_of_stack(&stack.name);
-    match services.find(|service| !service.spec.routes.is_empty()) {
-        Some(service) => Err(Refusal::first(format!(
-            "service {} has routes, which this client's release would remove; upgrade it",
-            service.spec.name
-        ))),
-        None => Ok(()),
-    }
-}
-
 async fn check_ports(control: &Control, stack: &StackSpec) -> Result<(), Refusal> {
     let specs: Vec<_> = stack
         .services
         .values()
         .map(|service| &service.spec)
         .collect();
-    deploy::check_route_ports(control, &specs, Some(&stack.name)).await
+    super::route_ports::check_route_ports(control, &specs, Some(&stack.name)).await
 }
 
 /// Removes the stack at once. Its services stay hidden until their last task has ended, so that the containers still
@@ -224,7 +202,7 @@ pub async fn remove(
             let (mut ops, answer) = removal(state, &request.stack)?;
             control
                 .remarks()
-                .extend(clones::on_removal(state, &request, &mut ops, now));
+                .extend(planner::clone::on_removal(state, &request, &mut ops, now));
             if let Some(kept) = deploy::removed_stack::keep(state, &request.stack, now) {
                 ops.push(kept);
                 control.remarks().extend([api::message!(
@@ -239,75 +217,4 @@ pub async fn remove(
         })
         .await
         .inspect(|_| sources::collect(control))
-}
-
-/// Returns the change that removes a stack.
-///
-/// # Errors
-/// If it doesn't exist.
-pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply), Refusal> {
-    let (mut ops, mut answer) = (Vec::new(), RemoveStackReply::default());
-    if state
-        .record::<StackClone>(name)
-        .is_some_and(|clone| clone.content.step == CloneStep::Expired)
-    {
-        ops.push(Op::remove_record::<StackClone>(name));
-    }
-    if let Some(source) = state.record::<StackSource>(name) {
-        ops.push(Op::remove_record::<StackSource>(name));
-        answer
-            .removed
-            .push(format!("source {}", source.content.settings.url));
-    }
-    // No commit may have worked yet, and an expired copy has only its name.
-    if !ops.is_empty() && !state.stacks().contains_key(name) {
-        return Ok((ops, answer));
-    }
-    let stack = lookup::stack(state, name)?;
-    let services: Vec<_> = state.services_of_stack(&stack.name).collect();
-    let mut tasks = services.iter().flat_map(|s| state.tasks_of_service(s.id));
-    let has_ended = tasks.all(|task| task.node.is_none() || task.status.state.is_ended());
-    for service in services {
-        answer
-            .removed
-            .push(format!("service {}", service.spec.name));
-        answer.tasks.extend(task_ids(state, service.id));
-        if has_ended {
-            ops.push(Op::RemoveService(service.id));
-        } else {
-            // The scheduler removes the service, and a manager of an earlier release keeps it without tasks. A service that
-            // has none already is updated, too, so that a simultaneous scaling fails.
-            let mut spec = service.spec.clone();
-            spec.mode = ServiceMode::Replicated { replicas: 0 };
-            // Free for the next deploy.
-            spec.ingress_ports.clear();
-            spec.routes.clear();
-            ops.push(Op::UpdateService {
-                id: service.id,
-                spec: Box::new(spec),
-                vips: service.vips.clone(),
-                at_revision: service.meta.revision,
-                update: None,
-            });
-        }
-    }
-    let networks = deploy::networks_of_stack(state, &stack.name);
-    answer
-        .removed
-        .extend(networks.map(|network| format!("network {}", network.spec.name)));
-    let payloads = deploy::payloads_of_stack(state, &stack.name);
-    let keys: BTreeSet<_> = payloads.map(|payload| payload.spec.key()).collect();
-    answer.removed.extend(keys.iter().map(ToString::to_string));
-    ops.extend(super::guard::keep_policies(state, &stack.name, None));
-    ops.push(Op::RemoveStack(stack.name.clone()));
-    if let Some(clone) = state.record::<StackClone>(name) {
-        ops.push(state.put_record(
-            name,
-            StackClone {
-                step: CloneStep::Removing,
-                ..clone.content.clone()
-            },
-        ));
-    }
-    Ok((ops, answer))
 }

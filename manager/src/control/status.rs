@@ -1,13 +1,15 @@
 //! Status of the cluster, and its join tokens.
 
-use super::{Change, Control, findings, lookup, managers, shortage};
+use super::{Change, Control, managers};
 use crate::ca::{Tokens, new_secret};
-use crate::findings::health::Severities;
-use crate::refusal::Refusal;
+use crate::leader::findings;
 use api::convert;
 use api::model::{Finding, FindingKind as Kind, Node, NodeState, SubjectKind};
 use api::proto::{ClusterSpec, ClusterStatus, GetJoinTokensRequest, GetStatusRequest, JoinTokens};
 use api::state::{Op, State};
+use planner::findings::health::Severities;
+use planner::refusal::Refusal;
+use planner::{lookup, shortage};
 use rpc::now;
 use std::sync::Arc;
 use tonic::Status;
@@ -26,7 +28,8 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
     let managers = managers.collect();
     Ok(findings::sized(&state, || {
         let mut facts = findings::facts(control, &state, managers);
-        let found = findings::visible(control, &state, findings::all(control, &state, &facts));
+        let found =
+            super::findings::visible(control, &state, findings::all(control, &state, &facts));
         facts.troubles.truncate(TROUBLES);
         let severities = Severities::of(&found);
         let own = lookup::services(&state).filter(|it| control.sees(it.spec.stack.as_deref()));
@@ -70,7 +73,7 @@ fn with_findings(status: ClusterStatus, found: &[Finding]) -> ClusterStatus {
                 Kind::PortClosed | Kind::PathMtu | Kind::UnequalMtu
             )
         }),
-        findings: Some(findings::to_proto(found)),
+        findings: Some(super::findings::to_proto(found)),
         ..status
     }
 }

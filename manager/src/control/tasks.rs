@@ -1,12 +1,13 @@
 //! List of tasks.
 
-use super::{Control, lookup, shortage};
-use crate::refusal::Refusal;
+use super::Control;
 use api::convert;
 use api::model::{Task, TaskState};
 use api::proto::{self, ListTasksReply, ListTasksRequest, TaskRow};
 use api::state::State;
 use api::wire::Marked;
+use planner::lookup;
+use planner::refusal::Refusal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::Status;
@@ -84,7 +85,10 @@ fn in_stack(state: &State, task: &Task, stack: &str) -> bool {
 fn row(state: &State, task: &Task) -> TaskRow {
     let node = task.node.and_then(|id| state.nodes().get(&id));
     let mut shown = proto::Task::from(task);
-    if let (Some(status), Some(reason)) = (&mut shown.status, shortage::held(state, task)) {
+    if let (Some(status), Some(reason)) = (
+        &mut shown.status,
+        planner::findings::slots::held(state, task),
+    ) {
         (status.message, status.message_marks) = (reason.wire_text(), reason.wire_marks());
     }
     // Ports that every node accepts lead to the task, too.

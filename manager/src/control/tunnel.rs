@@ -1,12 +1,13 @@
 //! Connections to the Docker API of any node: finds the node and forwards both directions.
 
-use super::{Control, lookup};
+use super::Control;
 use crate::ReplyStream;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::proto::TunnelData;
 use api::proto::machine_client::MachineClient;
 use api::{Streaming, message};
 use futures_util::{StreamExt, future};
+use planner::lookup;
 use rpc::messages::refusal;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,17 +1,16 @@
 //! Users of the dashboard: add, update, list, remove.
 
 use super::logins::totp;
-use super::{Change, Control, lookup, validate};
-use crate::refusal::OLD_MANAGER;
-use crate::refusal::Refusal;
-use api::convert;
-use api::message;
+use super::{Change, Control};
 use api::model::{Account, AccountRole, LEVEL_0_2, LEVEL_0_4, PasswordHash, Timestamp};
 use api::proto::{
     self, AddUserRequest, Done, ListUsersReply, ListUsersRequest, RemoveUserRequest,
     UpdateUserRequest, UserRow,
 };
 use api::state::{Op, State, Stored};
+use api::{convert, message};
+use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::{lookup, validate};
 use rpc::now;
 use tonic::Status;
 use zeroize::Zeroizing;

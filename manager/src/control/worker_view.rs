@@ -2,13 +2,16 @@
 //!
 //! Calls read a state that contains nothing else, so lookups and their suggestions reveal no other name.
 
-use super::permission::{Permission, denied};
-use super::{Control, are_workers_strict, lookup, networks, nodes};
+use super::permission::Permission;
+use super::{Control, networks, nodes};
 use crate::ReplyStream;
 use api::convert;
 use api::model::{Network, NodeId};
 use api::proto::{ListNetworksReply, ListNetworksRequest, ListNodesReply, ListNodesRequest};
 use api::state::{State, Tables};
+use planner::lookup;
+use planner::lookup::are_workers_strict;
+use planner::refusal::denied;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;

@@ -10,12 +10,12 @@ mod duplicate_identity;
 mod standings;
 mod withdrawals;
 
-use super::core::Core;
 use super::heartbeats::{Heard, Register};
-use super::liveness::{Liveness, TICK};
-use super::node_health::{Bounds, Judgement, When, judge};
 use super::overview::Overview;
 use super::parts::parts;
+use planner::dispatch::core::Core;
+use planner::dispatch::liveness::{Liveness, TICK};
+use planner::dispatch::node_health::{Bounds, Judgement, When, judge};
 
 use super::standing::{self, Told, gone, managers};
 use super::statuses::{self, Report};

@@ -8,34 +8,16 @@
 //! Each queue is bounded. A session that doesn't read its messages in time is closed and starts again with a full
 //! message. Nothing is sent that can't be computed again from the state.
 
-mod batch;
 mod burst;
-mod core;
-mod encryption;
 mod heartbeats;
 mod hub;
-mod ingress;
-mod liveness;
-mod members;
-mod node_health;
 mod overview;
 mod parts;
-mod retained;
-mod routes;
 mod session;
-mod skew;
 mod standing;
 mod statuses;
-mod view;
 
-pub use self::core::Core;
-pub use self::liveness::{Liveness, TICK};
-pub(crate) use self::members::{MTU_MIN, smallest_mtu};
-pub use self::node_health::{Bounds, Judgement, When, judge};
-pub(crate) use self::routes::{servers as route_servers, trial as route_trial};
-pub(crate) use self::skew::APART_MS;
 pub(crate) use self::standing::managers;
-pub use self::statuses::news;
 
 use crate::fence::Fence;
 use api::Streaming;

@@ -2,14 +2,15 @@
 
 use super::heartbeats::Heard;
 use super::hub::{HubHandle, Message, Opening};
-use super::skew::Skew;
 use super::statuses::{Ack, Report};
-use crate::ca::{data_path, issuer_of};
+use crate::ca::issuer_of;
 use api::model::{NodeCert, NodeDescription, NodeId, TaskId, TaskStatus, Timestamp};
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::{AgentMessage, ManagerMessage, StatusBatch};
 use api::state::{Op, Transaction};
 use api::{Streaming, convert};
+use planner::data_path;
+use planner::dispatch::skew::Skew;
 use raft_store::Handle;
 use rpc::certificate::Certificate;
 use std::net::Ipv4Addr;

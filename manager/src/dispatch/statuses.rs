@@ -5,7 +5,8 @@ use super::burst::Burst;
 use api::model::{NodeId, TaskId, TaskStatus};
 use api::proto::ManagerMessage;
 use api::proto::manager_message::Message as ToAgent;
-use api::state::{Op, State, Transaction};
+use api::state::{Op, Transaction};
+use planner::dispatch::statuses::news;
 use raft_store::{Handle, ProposeError};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -90,43 +91,6 @@ pub async fn run(handle: Handle, mut reports: mpsc::Receiver<Report>, stop: Canc
             () = stop.cancelled() => return,
         }
     }
-}
-
-/// Returns the changes that the reports cause. A node can change only its own tasks, and a task's state only moves
-/// forward.
-pub fn news<'a>(
-    state: &State,
-    reports: impl IntoIterator<Item = (NodeId, &'a [(TaskId, TaskStatus)])>,
-) -> Vec<Op> {
-    let mut ops = Vec::new();
-    for (node, statuses) in reports {
-        for (id, status) in statuses {
-            let Some(task) = state.tasks().get(id) else {
-                continue;
-            };
-            if task.node != Some(node) {
-                tracing::warn!(%node, task = %id, "a status of a task of another node was dropped");
-                continue;
-            }
-            let known = &task.status;
-            #[cfg(feature = "sabotage")]
-            if api::sabotage::has(api::sabotage::Bug::StatusMovesBack) {
-                ops.push(Op::SetTaskStatus {
-                    id: *id,
-                    status: status.clone(),
-                });
-                continue;
-            }
-            if known.state.is_ended() || status.state < known.state || status == known {
-                continue;
-            }
-            ops.push(Op::SetTaskStatus {
-                id: *id,
-                status: status.clone(),
-            });
-        }
-    }
-    ops
 }
 
 /// Commits all changes, with retries.

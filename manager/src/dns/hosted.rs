@@ -1,10 +1,11 @@
 //! Providers with an API over HTTP: Cloudflare, Hetzner, and the form of lego's `httpreq`.
 
-use super::{Address, Value};
+use super::Value;
 use crate::http_client;
 use api::message;
 use api::model::{DnsProvider, DnsZone, Message};
 use api::text::printable_within;
+use planner::dns::Address;
 use reqwest::{Client, Method, StatusCode};
 use rpc::dialer::root_cause;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -9,11 +9,11 @@
 
 pub(crate) mod challenge;
 mod hosted;
-pub(crate) mod plan;
 mod rfc2136;
 mod wire;
 
 use api::model::{DnsProvider, DnsZone, Message};
+use planner::dns::Address;
 use std::net::IpAddr;
 
 /// TTL of new records. Cloudflare accepts no lower one.
@@ -36,15 +36,6 @@ impl Value {
             Self::Text(_) => "TXT",
         }
     }
-}
-
-/// An A or AAAA record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub address: IpAddr,
-    pub ttl_s: u32,
-    /// Cloudflare answers with addresses of its own.
-    pub is_proxied: bool,
 }
 
 /// Access to one zone. Each change can be repeated, and leaves the name's other values alone.

@@ -1,11 +1,12 @@
 //! Dynamic updates (RFC 2136), signed with TSIG.
 
-use super::{Address, Value, wire};
+use super::{Value, wire};
 use api::message;
 use api::model::DnsZone;
 use hickory_proto::op::{Message, OpCode, Query, ResponseCode, UpdateMessage};
 use hickory_proto::rr::rdata::{TXT, tsig::TsigAlgorithm};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType, TSigner};
+use planner::dns::Address;
 
 /// Seconds by which the clocks may differ.
 const FUDGE_S: u16 = 300;

@@ -1,16 +1,15 @@
 //! Asks all nodes for images.
 
-use super::inventory::{Answer, Inventory};
 use super::shared_call::SharedCall;
 use crate::local_node::LocalNode;
 use api::model::{Node, NodeId, NodeState, PinnedImage};
 use api::proto::{FindImagesReply, FindImagesRequest, images_client::ImagesClient};
 use api::state::State;
+use planner::images::inventory::{Answer, Inventory};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::transport::Channel;
 
 /// Timeout of a node's answer.
 const ANSWER_BOUND: Duration = Duration::from_millis(1_500);

@@ -1,13 +1,17 @@
 //! Gives nodes the repositories for the archives of their databases, and stores their reports.
 
-use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
+use super::Work;
 use crate::leader::Leader;
-use crate::leader::repositories::{Session, check_archives, cluster_of, find, holder};
+use crate::leader::repositories::Session;
 use api::convert::id_bytes;
 use api::model::{CopyId, LogArchive, NodeId, NodeState, ServiceId, Timestamp, is_folder};
 use api::proto::{ArchiveRequest, FlushArchiveRequest};
 use api::state::{Event, State};
 use api::text::printable;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::{Due, Next, Rules};
+use planner::repositories::{check_archives, cluster_of, find, holder};
 use scheduler::volumes::{archives, backups, observe, put};
 use std::time::Duration;
 
@@ -87,7 +91,7 @@ impl Work for Job {
     const SETTLE_MS: u64 = 200;
 
     fn matters(event: &Event, is_used: bool) -> bool {
-        super::backups::Job::matters(event, is_used)
+        planner::jobs::backups::Job::matters(event, is_used)
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {

@@ -1,12 +1,16 @@
 //! Checks each repository daily. The state has the result.
 
-use super::{Due, History, Next, Outcome, Rules, Work};
-use crate::leader::repositories::{Session, find};
+use super::Work;
+use crate::leader::repositories::Session;
 use crate::leader::{Change, Leader};
 use api::model::{LEVEL_0_3, Repository, RepositoryCheck, Timestamp};
 use api::proto::{CheckRequest, RepositoryReport};
 use api::state::{Event, Op, State};
 use api::text::printable;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::Outcome;
+use planner::jobs::{Due, Next, Rules};
+use planner::repositories::find;
 use rpc::auth::Principal;
 use tonic::Status;
 
@@ -37,7 +41,7 @@ pub(crate) fn after(last: Option<&RepositoryCheck>, new: RepositoryCheck) -> Rep
 
 /// The check of the repository with this name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job(String);
+pub(crate) struct Job(String);
 
 impl Rules for Job {
     fn due(state: &State, now: Timestamp) -> Due<Self> {

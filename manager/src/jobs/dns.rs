@@ -2,8 +2,8 @@
 //!
 //! [`Job::Decide`] stores the addresses that a zone shall have, and [`Job::Publish`] writes what is stored.
 
-use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
-use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
+use super::Work;
+use crate::dns::{CACHED_MAX_MS, Provider, Value};
 use crate::leader::Leader;
 use api::message;
 use api::model::{
@@ -11,6 +11,9 @@ use api::model::{
 };
 use api::state::{Event, State};
 use futures_util::future::join_all;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::{Due, Next, Rules};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use support::Backoff;
@@ -36,7 +39,7 @@ const ROUNDS_MAX: u32 = 10;
 
 /// Work on a zone. A change of its inputs is another job, and so starts at once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Job {
+pub(crate) enum Job {
     Decide {
         zone: String,
         doubted: Vec<NodeId>,
@@ -58,13 +61,16 @@ impl Rules for Job {
         };
         for stored in state.records::<DnsZone>() {
             let (name, zone) = (stored.name, stored.content);
-            let (follows, stale) = (!zone.names.is_empty(), plan::stale_challenges(state, zone));
+            let (follows, stale) = (
+                !zone.names.is_empty(),
+                planner::dns::stale_challenges(state, zone),
+            );
             due.is_used = true;
             if follows {
-                due.next_at = plan::next_return(state, now);
+                due.next_at = planner::dns::next_return(state, now);
                 let (doubted, decided) = (
-                    plan::doubted(state, zone),
-                    plan::decided(state, zone, &[], now),
+                    planner::dns::doubted(state, zone),
+                    planner::dns::decided(state, zone, &[], now),
                 );
                 if !doubted.is_empty() || decided != *zone {
                     due.jobs.push(Self::Decide {
@@ -121,7 +127,7 @@ impl Work for Job {
                 let silent = Vec::from_iter(silent.into_iter().flatten());
                 Ok(leader
                     .update_record(name, |state, zone, now| {
-                        *zone = plan::decided(state, zone, &silent, now)
+                        *zone = planner::dns::decided(state, zone, &silent, now)
                     })
                     .await?)
             }
@@ -253,8 +259,8 @@ async fn change(
     name: &str,
 ) -> Result<Changed, Message> {
     let mut present = provider.addresses(name).await?;
-    let wanted = plan::changes(state, zone, name, &present).wanted;
-    let lacks = |present: &[crate::dns::Address]| {
+    let wanted = planner::dns::changes(state, zone, name, &present).wanted;
+    let lacks = |present: &[planner::dns::Address]| {
         wanted
             .iter()
             .any(|it| present.iter().all(|own| own.address != *it))
@@ -274,7 +280,7 @@ async fn change(
             );
         }
     }
-    let changes = plan::changes(state, zone, name, &present);
+    let changes = planner::dns::changes(state, zone, name, &present);
     provider
         .remove(
             name,

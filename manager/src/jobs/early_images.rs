@@ -2,11 +2,14 @@
 //!
 //! The copies begin once a task has the image. So a wrong name costs one pull, and the first task shares its link with no other.
 
-use super::{Due, History, Next, Outcome, Rules, Work};
+use super::Work;
 use crate::leader::Leader;
 use api::model::{NodeId, NodeState, Service, ServiceId, TaskState, Timestamp, UpdateState};
 use api::state::{Event, State};
 use futures_util::future::join_all;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::Outcome;
+use planner::jobs::{Due, Next, Rules};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -16,7 +19,7 @@ const NODES_MAX: usize = 8;
 
 /// The update of a service to this revision.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job(ServiceId, u64);
+pub(crate) struct Job(ServiceId, u64);
 
 fn changes_image(service: &Service) -> bool {
     let new = &service.spec.template.container.pinned_image;

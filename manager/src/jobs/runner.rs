@@ -1,9 +1,11 @@
 //! Watches the state, and runs the jobs of one kind.
 
-use super::{Agenda, Failure, Outcome, Task, Work};
+use super::Work;
 use crate::leader::Leader;
 use api::state::State;
 use futures_util::future::BoxFuture;
+use planner::jobs::agenda::{Agenda, Task};
+use planner::jobs::failure::{Failure, Outcome};
 use raft_store::{WatchEvent, Watcher};
 use std::future::{pending, poll_fn};
 use std::task::Poll;

@@ -3,11 +3,11 @@
 //! A [`Poll`] that finds work stores a run, which its [`Deploy`] ends. Polls go on until the run has a release, and a newer
 //! commit cancels it. A new leader repeats the run, or waits for its release if it has one.
 
-use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
+use super::Work;
 use crate::leader::Leader;
 use crate::sources::git::Git;
 use crate::sources::output::{self, Run};
-use crate::sources::{handover, limits, plan, program, results};
+use crate::sources::program;
 use api::message;
 use api::model::{
     Command, Message, RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource,
@@ -15,6 +15,10 @@ use api::model::{
 };
 use api::proto::{CheckoutOrder, CheckoutResult};
 use api::state::{Event, State};
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::{Due, Next, Rules};
+use planner::sources::{handover, limits, plan, results};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -47,7 +51,7 @@ fn source<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Failure>
 
 /// The polls of a source since this request. A further request starts another job at once.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Poll {
+pub(crate) struct Poll {
     stack: String,
     requested: u64,
     interval_ms: u64,
@@ -106,7 +110,7 @@ impl Work for Poll {
 
 /// The run of a stack with this number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Deploy(String, u64);
+pub(crate) struct Deploy(String, u64);
 
 impl Rules for Deploy {
     fn due(state: &State, now: Timestamp) -> Due<Self> {

@@ -1,14 +1,17 @@
 //! Scheduled backups of the cluster's state, to a folder on the leader's machine or to a repository. The state has results and
 //! failures, so that the next leader continues the schedule.
 
-use super::{Due, Failure, History, Next, Outcome, Rules, Work};
+use super::Work;
 use crate::backup::key::Key;
-use crate::backup::{Maker, repository, schedule, seal};
-use crate::leader::repositories::find;
+use crate::backup::{Maker, schedule, seal};
 use crate::leader::{Change, Leader};
 use api::model::{BackupFailure, BackupNote, BackupSchedule, Timestamp};
 use api::proto::BackupKdf;
 use api::state::{Event, Op, State};
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Failure, Outcome};
+use planner::jobs::{Due, Next, Rules};
+use planner::repositories::find;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -17,7 +20,7 @@ use std::sync::Arc;
 
 /// The next backup.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job;
+pub(crate) struct Job;
 
 impl Rules for Job {
     // The old files are deleted after the state has the new one.
@@ -49,7 +52,8 @@ impl Work for Job {
         let made = match to {
             None => make(leader, &schedule).await,
             Some(to) => {
-                let saved = async { repository::save(leader, &*to?, schedule.keep, drop).await };
+                let saved =
+                    async { super::state_upload::save(leader, &*to?, schedule.keep, drop).await };
                 let saved = saved.await.map(|(note, _)| note);
                 saved.map_err(|status| status.message().to_owned())
             }

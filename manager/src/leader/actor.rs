@@ -1,8 +1,8 @@
 //! Text that names the user behind a change in the cluster's events. Pure.
 
-use crate::lookup;
 use api::model::LEVEL_0_2;
 use api::state::{Op, State};
+use planner::lookup;
 use rpc::auth::{Principal, User, Via};
 
 /// Longest name of a user or a node in the text, characters.

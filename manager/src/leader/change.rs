@@ -2,10 +2,11 @@
 
 use super::{Leader, actor};
 use crate::quorum::Quorum;
-use crate::refusal::{Refusal, propose_status};
+use crate::statuses::propose_status;
 use api::model::{RecordContent, Timestamp};
 use api::state::{ErrorKind, Op, State, Transaction};
 use futures_util::FutureExt;
+use planner::refusal::Refusal;
 use raft_store::ProposeError;
 use rpc::auth::Principal;
 use rpc::{blocking, now};

@@ -1,18 +1,14 @@
 //! The cluster's findings: gathers what the leader knows, and applies all rules that need no call to a node.
 
 use super::Leader;
-use crate::findings::troubles::troubles;
-use crate::findings::volumes::{self, Volumes};
-use crate::findings::{
-    backups, causes, data_changes, data_path, dns, jobs, load, proxies, services, sources, standbys,
-};
-use crate::jobs::standbys::Results;
-use crate::{backup, lookup};
+use crate::backup;
 use api::convert;
 use api::findings::{of_status, settle};
-use api::model::{Finding, NodeState, Timestamp};
+use api::model::{Finding, NodeState};
 use api::proto::{ClusterStatus, HealthReply, ManagerStatus};
 use api::state::State;
+use planner::findings::troubles::troubles;
+use planner::findings::{causes, data_path, of_workloads};
 use raft_store::ManagerState;
 use rpc::now;
 use tonic::Status;
@@ -89,42 +85,17 @@ pub fn all(leader: &Leader, state: &State, facts: &ClusterStatus) -> Vec<Finding
     let mut found = of_status(facts, now);
     found.extend(data_path::findings(state, &leader.overview.session_ages()));
     let twin_of = |node| leader.overview.twin(node, std::time::Instant::now());
-    found.extend(crate::findings::nodes::of_reports(state, twin_of));
+    found.extend(planner::findings::nodes::of_reports(state, twin_of));
     let standbys = leader.standbys.results().clone();
     found.extend(of_workloads(&standbys, state, now));
     found
 }
 
-/// Returns the findings about services, volumes, routes and alerts.
-pub(crate) fn of_workloads(progress: &Results, state: &State, now: Timestamp) -> Vec<Finding> {
-    let mut found = Vec::new();
-    // The caller of a one-off command receives its result.
-    for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {
-        found.extend(services::findings(state, service, now));
-        found.extend(jobs::findings(service, now));
-    }
-    let data = Volumes::of(state);
-    found.extend(standbys::findings(progress, &data, now));
-    found.extend(backups::findings(&data, now));
-    found.extend(volumes::findings(&data, now));
-    found.extend(data_changes::findings(state, now));
-    found.extend(proxies::findings(state));
-    found.extend(load::findings(state));
-    found.extend(dns::findings(state));
-    found.extend(crate::findings::former_names::findings(state));
-    found.extend(sources::findings(state));
-    found.extend(crate::findings::users::findings(state, now));
-    found.extend(crate::findings::releases::findings(state, now));
-    found.extend(crate::certificates::findings(state, now));
-    found.extend(crate::alerts::findings(state, now));
-    found
-}
-
 pub fn linked(state: &State, mut found: Vec<Finding>) -> Vec<Finding> {
-    found.retain(|found| !crate::findings::rehearsals::is_of_copy(state, found));
+    found.retain(|found| !planner::findings::rehearsals::is_of_copy(state, found));
     let mut found = settle(found);
     causes::link(state, &mut found);
-    crate::findings::recovery::advise(state, &mut found, now());
+    planner::findings::recovery::advise(state, &mut found, now());
     found
 }
 

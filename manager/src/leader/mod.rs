@@ -4,20 +4,24 @@ pub(crate) mod actor;
 mod change;
 pub(crate) mod findings;
 mod nodes;
+pub(crate) mod progress;
 pub(crate) mod proxies;
 pub(crate) mod repositories;
 pub(crate) mod route_trials;
+pub(crate) mod standbys;
 
 pub(crate) use change::Change;
-pub(crate) use nodes::{address, data_node, failed_on};
+pub(crate) use nodes::{address, failed_on};
 
 use crate::dispatch::Overview;
 use crate::events::EventHistory;
-use crate::images::{grants::Grants, survey::Surveys};
-use crate::jobs::{Progress, restores::RestoreProgress, standbys::StandbyProgress};
+use crate::images::survey::Surveys;
 use crate::local_node::LocalNode;
 use crate::metrics::PassCounters;
 use api::proto::MoveStatus;
+use planner::images::grants::Grants;
+use progress::{Progress, RestoreProgress};
+use standbys::StandbyProgress;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Mutex;

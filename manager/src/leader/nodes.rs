@@ -1,21 +1,20 @@
 //! Calls to the nodes that have data, and waits for their reports.
 
 use super::Leader;
-use crate::lookup;
-use crate::refusal::{Refusal, problem};
-use api::message;
-use api::model::{LEVEL_0_2_PRE, Node, NodeId, NodeState, Role};
+use crate::statuses::problem;
+use api::model::{Node, NodeId, Role};
 use api::proto::Digests;
 use api::proto::data_client::DataClient;
 use api::state::State;
 use futures_util::future::join_all;
+use planner::lookup;
+use planner::lookup::data_node;
 use rpc::messages::refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// Time for which a call waits until a node's report is in the state.
 const REPORT_BOUND: Duration = Duration::from_secs(5);
@@ -35,24 +34,6 @@ pub fn failed_on(node: &Node) -> impl Fn(Status) -> Status + use<> {
             problem(&status).after(format_args!("node {name}: ")),
         )
     }
-}
-
-/// Returns a node that can exchange files now.
-pub fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
-    let node = state.nodes().get(&id).ok_or_else(|| {
-        Refusal::first(message!("the volume's node was removed"; "see {command}" => status()))
-    })?;
-    let problem = match node.status.state {
-        NodeState::Down => "is down; start it first",
-        _ if node.description.level < LEVEL_0_2_PRE => {
-            "runs an earlier version; upgrade clusterd there"
-        }
-        _ => return Ok(node.clone()),
-    };
-    Err(Refusal::first(format!(
-        "node {} {problem}",
-        lookup::name(node)
-    )))
 }
 
 impl Leader {

@@ -1,45 +1,20 @@
 //! Calls to the nodes that serve routes.
 
 use super::{Leader, address};
-use api::model::{LEVEL_0_3, Node, NodeState};
+use api::model::{Node, NodeState};
 use api::proto::agent_client::AgentClient;
 use api::proto::{InspectProxyRequest, ProxyState};
-use api::state::State;
 use futures_util::future::join_all;
+use planner::proxies::serving_nodes;
 use scheduler::routes::is_manager;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// Longest wait for a node's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Largest answer of a node in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-
-/// Returns the nodes that serve routes, also those that are down.
-pub(crate) fn serving_nodes(state: &State) -> Vec<Arc<Node>> {
-    let nodes = state.nodes().values();
-    nodes
-        .filter(|node| scheduler::routes::serves(state, node))
-        .cloned()
-        .collect()
-}
-
-/// Returns the reason why the options of 0.3.0 wouldn't take effect on all nodes that serve routes.
-pub(crate) fn old_release(state: &State) -> Option<String> {
-    if state.level() < LEVEL_0_3 {
-        return Some(crate::refusal::OLD_MANAGER.into());
-    }
-    let nodes = serving_nodes(state);
-    let old = nodes
-        .iter()
-        .find(|node| node.description.feature_level() < LEVEL_0_3)?;
-    Some(format!(
-        "node {} runs an earlier version, which would ignore this; upgrade clusterd there",
-        old.description.hostname
-    ))
-}
 
 /// Asks each ready node that serves routes for the state of its proxy, and whether these ports are free for it.
 pub(crate) async fn inspect(

@@ -2,12 +2,12 @@
 
 use super::Leader;
 use super::proxies::agent;
-use crate::dispatch::route_trial;
 use api::model::{LEVEL_0_3, Node, NodeId, Route, Service, Task, TaskTemplate};
 use api::proto::{ClosedPort, PortTrial, RouteBackend, TryPortsRequest};
 use api::state::State;
 use api::text::printable;
 use futures_util::future::join_all;
+use planner::dispatch::routes::trial as route_trial;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

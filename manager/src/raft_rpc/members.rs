@@ -2,11 +2,10 @@
 
 use crate::address_announcer::{AddressAnnouncer, check_addr};
 use crate::raft_client::client;
-use crate::refusal::propose_status;
-use api::convert;
-use api::message;
+use crate::statuses::propose_status;
 use api::model::{NodeId, Role};
 use api::proto::{HealthRequest, JoinRaftReply, JoinRaftRequest, LeaveRaftReply, LeaveRaftRequest};
+use api::{convert, message};
 use raft_store::Handle;
 use rpc::dialer::{Dialer, root_cause, was_not_sent};
 use rpc::messages::refusal;

@@ -2,7 +2,6 @@
 //! each volume with a backup waits for its data.
 
 use super::{RecoverError, Restored, alone, is_there};
-use crate::leader::repositories::generation;
 use api::model::{
     AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, StackClone,
     Timestamp, is_folder,
@@ -10,6 +9,7 @@ use api::model::{
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
+use planner::repositories::generation;
 use raft_store::recover::NewStore;
 use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::{observe, plugin_of, policies, put, writes_remotely};

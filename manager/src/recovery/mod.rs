@@ -291,9 +291,9 @@ async fn write_alone(
 mod tests {
     use super::*;
     use crate::bootstrap::Founding;
-    use crate::garbage_collection;
     use crate::testing::{self, apply, cluster_state, node, running};
     use api::model::{Disconnect, ServiceId};
+    use planner::garbage_collection;
     use std::collections::BTreeSet;
     use tokio::net::TcpListener;
 

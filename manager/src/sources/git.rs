@@ -2,13 +2,13 @@
 
 use super::output::FILES;
 use super::program::{self, MemoryFile};
-use super::settings::{Remote, submodule_url};
-use super::tree::Tree;
-use api::model::StackSource;
-use api::model::{Message, SourceRun};
+use api::model::{Message, SourceRun, StackSource};
 use api::text::{bytes, printable_within};
 use api::{advice, message};
 use data_encoding::{BASE64, BASE64_NOPAD};
+use planner::sources::plan::Head;
+use planner::sources::settings::{Remote, submodule_url};
+use planner::sources::tree::Tree;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -95,13 +95,6 @@ pub(crate) async fn host_keys(
             "check the URL and the firewalls. {words}"
         )
     })
-}
-
-/// The commit that a source shall deploy.
-#[derive(Debug, Default)]
-pub(crate) struct Head {
-    pub commit: String,
-    pub tag: String,
 }
 
 /// A commit that was fetched.

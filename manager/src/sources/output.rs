@@ -1,8 +1,8 @@
 //! The folder of the sources on one manager: `STACK/RUN.log`, and during a run `STACK/checkout` and its list of files, `STACK/RUN.tree`.
 
-use super::tree::Tree;
 use api::model::StackSource;
 use api::state::State;
+use planner::sources::tree::Tree;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt};

@@ -13,7 +13,8 @@ use api::model::{
 };
 use api::proto::{DeployStackRequest, PutServiceRequest};
 use api::state::{Op, State, Transaction};
-use manager::decisions::{self, Author, Refusal};
+use planner::deploy::Author;
+use planner::refusal::Refusal;
 use prost::Message;
 use serde_json::json;
 
@@ -118,19 +119,19 @@ impl Model {
     fn change(&mut self, planned: Result<Vec<Op>, Refusal>) -> Result<f64> {
         let mut ops = planned.map_err(|it| anyhow!("{it:?}"))?;
         let began = Instant::now();
-        decisions::guard(&self.0, &mut ops, NOW).map_err(|it| anyhow!("{it:?}"))?;
+        planner::guard::judge(&self.0, &mut ops, NOW).map_err(|it| anyhow!("{it:?}"))?;
         let ms = began.elapsed().as_secs_f64() * 1000.0;
         self.commit(ops)?;
         Ok(ms)
     }
 
     fn deploy(&mut self, stack: &StackSpec) -> Result<f64> {
-        let planned = decisions::plan(&self.0, stack, &Author::default(), NOW, new_id);
+        let planned = planner::deploy::plan(&self.0, stack, &Author::default(), NOW, new_id);
         self.change(planned.map(|(ops, _)| ops))
     }
 
     fn create(&mut self, service: &StackService) -> Result<f64> {
-        self.change(decisions::single(&self.0, service, None, NOW, new_id))
+        self.change(planner::deploy::single(&self.0, service, None, NOW, new_id))
     }
 
     fn schedule(&mut self) -> Result<()> {

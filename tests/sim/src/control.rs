@@ -15,7 +15,9 @@ use api::model::{
     NodeDescription, NodeId, NodeSpec, NodeStatus, Role,
 };
 use api::state::{ErrorKind, Op, State, Transaction};
-use manager::decisions::{guard, removal, scaling};
+use planner::guard::judge as guard;
+use planner::services::scaling;
+use planner::stacks::removal;
 use std::net::Ipv4Addr;
 
 /// Most attempts of a user to reach the leader.

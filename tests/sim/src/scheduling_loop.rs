@@ -8,7 +8,8 @@ use crate::raft::Origin;
 use crate::world::World;
 use api::model::Timestamp;
 use api::state::Transaction;
-use manager::decisions::{matters, sweep};
+use planner::garbage_collection::all as sweep;
+use planner::scheduling::matters;
 use raft_store::{WatchEvent, Watcher};
 use std::collections::VecDeque;
 

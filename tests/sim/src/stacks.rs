@@ -9,7 +9,9 @@ use api::model::{
     UpdatePolicy,
 };
 use api::state::{Op, State};
-use manager::decisions::{Author, Rollback, Switch, plan, releases, rollback};
+use planner::deploy::{Author, Rollback, plan, rollback};
+use planner::jobs::releases;
+use planner::jobs::releases::Switch;
 use scheduler::releases::steps::{self, Step};
 use std::collections::BTreeMap;
 

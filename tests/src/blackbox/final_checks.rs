@@ -10,7 +10,7 @@ use api::proto::{
 };
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 use super::{
     calls,

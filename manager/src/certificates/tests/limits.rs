@@ -1,6 +1,6 @@
 use super::*;
 use crate::certificates::client::{kind_of, parse_retry_after};
-use crate::certificates::limits::note_order;
+use planner::certificates::limits::note_order;
 
 /// Fails each attempt when it is due, and returns the waits.
 fn waits_ms(state: &mut State, kind: Kind, from: Timestamp, count: usize) -> Vec<u64> {

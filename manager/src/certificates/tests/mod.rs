@@ -6,15 +6,17 @@ mod planning;
 mod private_ca;
 mod reachability;
 
-use super::backoff::{self, Kind, Setback};
-use super::pem::Leaf;
-use super::plan::{self, Job};
-use super::{DAY_MS, HOUR_MS, MINUTE_MS, Problem, findings, renewal, retry, row};
 use crate::testing::{apply, service, state_of};
 use api::model::{
     Certificate, Issuer, LEVEL, OrderOutcome, Route, RouteSettings, ServiceId, Severity, Timestamp,
 };
 use api::state::{Op, State};
+use planner::certificates::backoff::{Kind, Setback};
+use planner::certificates::pem::Leaf;
+use planner::certificates::plan::Job;
+use planner::certificates::report::{findings, row};
+use planner::certificates::retry::retry;
+use planner::certificates::{DAY_MS, HOUR_MS, MINUTE_MS, Problem, backoff, plan, renewal};
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 const SHOP: &str = "shop.example.com";
@@ -99,7 +101,7 @@ fn issue(state: &mut State, host: &str, at: Timestamp, lifetime_ms: u64) {
             at,
             is_issued: true,
         };
-        super::limits::note_outcome(&mut certificate.outcomes, outcome);
+        planner::certificates::limits::note_outcome(&mut certificate.outcomes, outcome);
     });
 }
 

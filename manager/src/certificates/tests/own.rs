@@ -1,8 +1,8 @@
 use super::*;
 use crate::ca::at;
-use crate::certificates::check_own;
 use crate::testing::payload;
 use api::model::RouteSecret;
+use planner::certificates::own::check_own;
 use rcgen::{CertificateParams, KeyPair};
 
 /// Returns a certificate that is valid for 30 days, and its key.

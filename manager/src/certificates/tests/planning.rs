@@ -1,6 +1,6 @@
 use super::*;
-use crate::certificates::renewal::Advice;
 use api::model::CertificateAttempt;
+use planner::certificates::renewal::Advice;
 
 #[test]
 fn without_https_routes_there_is_no_job_and_no_timer() {

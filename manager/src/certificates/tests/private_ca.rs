@@ -1,5 +1,6 @@
 use super::*;
-use crate::certificates::{pem, private_ca};
+use crate::certificates::private_ca;
+use planner::certificates::pem;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};

@@ -1,12 +1,6 @@
 //! Begins the rehearsal of a stack: judges its newest backups, and makes a copy from them.
 
-use super::close::{data_names, short};
-use super::plan::{self, Draft, Origin};
-use crate::control::repositories::{point_in_time, repository_for, snapshots};
-use crate::jobs::{Cause, Failure, Outcome};
 use crate::leader::Leader;
-use crate::leader::repositories::generation;
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{
     CopyId, CopyKind, DataChangeKind, DataCopy, Doubt, Message, Ranking, ReleaseData, StackSpec,
@@ -15,14 +9,19 @@ use api::model::{
 use api::proto::VolumeSnapshot;
 use api::state::State;
 use api::text::format_timestamp;
+use planner::clone::close::{data_names, short};
+use planner::clone::job::LIFETIME_HOURS;
+use planner::clone::plan;
+use planner::clone::plan::{Draft, Origin};
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::refusal::Refusal;
+use planner::repositories::{generation, repository_for};
+use planner::restore::{point_in_time, snapshots};
 use scheduler::releases::restore_point::running_at;
 use scheduler::volumes::backups::{Scheduled, current_copies};
 use scheduler::volumes::observe;
 use scheduler::volumes::rehearsals::{self, Verdict, load_options};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Time after which a rehearsal is given up.
-pub const LIFETIME_HOURS: u64 = 12;
 /// A smaller backup may be a stray file beside a database that has its data elsewhere.
 const BYTES_MIN: u64 = 1_000;
 
@@ -71,10 +70,15 @@ async fn prepare(
 ) -> Result<(Draft, Vec<Origin>), Refusal> {
     let (now, id, observed) = (rpc::now(), CopyId::random(), observe(state));
     let (mut clone, mut found) = (
-        super::new(id, stack, now, LIFETIME_HOURS * 3_600_000),
+        planner::clone::new(id, stack, now, LIFETIME_HOURS * 3_600_000),
         BTreeMap::new(),
     );
-    for copy in rehearsals::of_stack(state, &observed, &*crate::lookup::stack(state, stack)?, now) {
+    for copy in rehearsals::of_stack(
+        state,
+        &observed,
+        &*planner::lookup::stack(state, stack)?,
+        now,
+    ) {
         let name = &copy.volume.name;
         let verdict = match newest(leader, state, name).await {
             Ok((ranking, all)) => {
@@ -225,8 +229,12 @@ async fn newest(
     name: &str,
 ) -> Result<(Ranking, Vec<VolumeSnapshot>), Failure> {
     crate::jobs::archives::refresh(leader, name).await;
-    let mut all =
-        snapshots::read(leader, &*repository_for(state, "", name, "x-backup")?, name).await?;
+    let mut all = crate::control::repositories::snapshots::read(
+        leader,
+        &*repository_for(state, "", name, "x-backup")?,
+        name,
+    )
+    .await?;
     let observed = observe(state);
     let volume = observed.volumes.get(name);
     let (copy, on) = volume
@@ -278,14 +286,14 @@ pub(super) fn flaw(
         last.repository == *repository && all.iter().all(|snapshot| snapshot.at < last.at.0)
     });
     let is_bypassed =
-        crate::findings::data_changes::all(state)
+        planner::findings::data_changes::all(state)
             .into_iter()
             .any(|(change, lasts)| {
                 lasts
                     && change.content.kind == DataChangeKind::Bypassed
                     && change.content.data == *name
             });
-    let is_log_late = crate::findings::archives::of(state, copy)
+    let is_log_late = planner::findings::archives::of(state, copy)
         .is_some_and(|archive| !archive.trouble.is_empty());
     // Only a check can tell an intended deletion from a loss.
     let doubt = ranking.doubt.filter(|doubt| {

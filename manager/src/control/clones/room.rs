@@ -1,10 +1,7 @@
 //! Finds a node with the memory and the disk space for a copy.
 
-use super::close::{data_names, short};
-use super::plan::Draft;
-use crate::control::{history, lookup};
+use crate::control::history;
 use crate::leader::{Leader, address};
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{
     Availability, Constraint, ConstraintKey, Node, NodeState, Placement, Role, Service, ServiceSpec,
@@ -13,6 +10,10 @@ use api::proto::ExamineRequest;
 use api::proto::machine_client::MachineClient;
 use api::state::State;
 use api::text::{bytes, memory};
+use planner::clone::close::{data_names, short};
+use planner::clone::plan::Draft;
+use planner::lookup;
+use planner::refusal::Refusal;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

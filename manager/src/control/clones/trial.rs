@@ -1,7 +1,5 @@
 //! Judges the services of a rehearsal: they keep running, serve the ports of the source's routes, and pass each `check`.
 
-use super::close::{data_names, short};
-use crate::control::lookup;
 use crate::leader::route_trials::try_all;
 use crate::leader::{Leader, address};
 use api::message;
@@ -16,6 +14,8 @@ use api::proto::{ExecInput, ExecStart};
 use api::state::State;
 use api::text::{end_of, few, inert};
 use futures_util::{StreamExt, stream};
+use planner::clone::close::{data_names, short};
+use planner::lookup;
 use scheduler::releases::{progress, restore_point::running_at};
 use scheduler::volumes::SlotRef;
 use scheduler::volumes::rehearsals::{Verdict, backup_options, writer};
@@ -38,7 +38,7 @@ pub async fn run(leader: &Leader, name: &str, clone: &StackClone) -> Vec<(String
         match services(leader, &state, (name, clone), &mut restarts).await {
             Ok(true) => break state,
             Ok(false) => sleep(POLL).await,
-            Err(verdict) => return super::job::for_all(clone, &verdict),
+            Err(verdict) => return planner::clone::job::for_all(clone, &verdict),
         }
     };
     let node = clone

@@ -1,10 +1,7 @@
 //! Changes of the settings of all routes.
 
-use super::OLD_MANAGER;
 use crate::certificates;
-use crate::control::{Control, deploy, lookup};
-use crate::leader::proxies::old_release;
-use crate::refusal::Refusal;
+use crate::control::Control;
 use api::model::{
     Command, Constraint, Issuer, LEVEL_0_2, LEVEL_0_3, Message, Node, Protocol, ROUTE_SUBNETS_MAX,
     Route, RouteSettings, ServiceSpec,
@@ -13,6 +10,9 @@ use api::proto::RouteSettingsChange;
 use api::state::{Op, State, Transaction};
 use api::syntax::route as syntax;
 use api::{message, warning};
+use planner::proxies::old_release;
+use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::{deploy, lookup};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use scheduler::routes::{is_manager, serves};
 
@@ -43,7 +43,7 @@ pub(super) async fn probe(
         Ok::<_, Refusal>((settings, ports, is_bound))
     };
     let (settings, ports, is_bound) = control.read(look).await??;
-    deploy::check_ports_free(control, &ports, is_manager).await?;
+    crate::control::route_ports::check_ports_free(control, &ports, is_manager).await?;
     let acme = [
         &change.acme_email,
         &change.acme_directory,

@@ -3,12 +3,12 @@
 //! Losses are counted in the nodes' own rounds and not in time, so a slow node causes no false finding.
 
 use super::Visit;
-use crate::findings::Probes;
-use crate::refusal::reason;
+use crate::statuses::reason;
 use api::Streaming;
 use api::proto::{PeerResult, ProbePeer, ProbeReport, ProbeRequest};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use planner::findings::Probes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};

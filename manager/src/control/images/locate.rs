@@ -1,15 +1,16 @@
 //! Directs a node to those that have an image, and lets one node at a time pull an image that none has.
 
-use super::inventory::Inventory;
-use super::origin::{Trust, is_from_worker, tagged_at};
 use super::shared_call::Slots;
 use crate::ReplyStream;
-use crate::control::{Control, lookup};
+use crate::control::Control;
 use api::convert;
 use api::model::{Node, NodeId, PinnedImage, registry_of};
 use api::proto::{ImageHolder, ImageLocation, LocateImageRequest, RegistryAuth};
 use api::state::State;
 use futures_util::{StreamExt, stream};
+use planner::images::inventory::Inventory;
+use planner::images::origin::{Trust, is_from_worker, tagged_at};
+use planner::lookup;
 use rand::seq::SliceRandom;
 use rpc::auth::Origin;
 use std::time::Duration;

@@ -1,16 +1,18 @@
 //! Looks up the tags of a deploy on the nodes and in registries. A lookup that fails leaves its tag unresolved.
 
-use super::origin::{Trust, is_from_worker};
-use super::pins::{self, Pins};
 use super::shared_call::SharedCall;
 use super::survey;
 use crate::control::Control;
-use crate::control::powers::{self, Powers};
 use api::model::{PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec};
 use api::proto::ResolveImageRequest;
 use api::state::State;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use planner::images::origin::{Trust, is_from_worker};
+use planner::images::pins;
+use planner::images::pins::Pins;
+use planner::powers;
+use planner::powers::Powers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -66,7 +68,9 @@ pub(super) async fn on_nodes(
     });
     if depends_on_volumes {
         let nodes = state.nodes().values();
-        let answers = join_all(nodes.map(|node| powers::volumes_with_options(control, node))).await;
+        let answers =
+            join_all(nodes.map(|node| crate::control::powers::volumes_with_options(control, node)))
+                .await;
         pins.powers.with_options = answers.into_iter().flatten().flatten().collect();
     }
     Some(pins)

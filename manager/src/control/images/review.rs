@@ -1,15 +1,16 @@
 //! Tells the user of a deploy that a service doesn't get a worker's image. Refuses the deploy if the service has power over
 //! its node and there is no other image: its tasks would look the name up on their nodes, which may have the worker's.
 
-use super::origin::{Trust, are_workers_trusted, is_from_worker, only_worker};
-use super::pins::{self, Pins};
 use super::resolve;
-use crate::control::powers;
 use crate::control::{Control, services, stacks};
-use crate::refusal::Refusal;
 use api::model::{ServiceSpec, StackService, StackSpec};
 use api::proto::{self, DeployStackReply, DeployStackRequest, PutServiceRequest};
 use api::state::State;
+use planner::images::origin::{Trust, are_workers_trusted, is_from_worker, only_worker};
+use planner::images::pins;
+use planner::images::pins::Pins;
+use planner::powers;
+use planner::refusal::Refusal;
 use tonic::Status;
 
 const CURE: &str = "build or load the image on a manager, or push it to its registry";

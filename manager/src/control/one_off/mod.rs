@@ -9,19 +9,16 @@
 //!
 //! The leader removes each such job that has no call on this manager, which covers lost clients and a change of leader.
 
-pub(super) mod job;
-
-pub(super) use job::check_exclusive;
-
 use super::exec::{self, Place};
-use super::{Change, Control, lookup};
+use super::{Change, Control};
 use crate::ReplyStream;
-use crate::refusal::Refusal;
 use api::Streaming;
 use api::model::{Message, ServiceId, Task, TaskState};
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
 use api::state::{Op, State};
+use planner::lookup;
+use planner::refusal::Refusal;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -83,7 +80,7 @@ pub async fn run(
     let call = Call::new(control.one_offs.clone());
     let create = |state: &State, _| {
         let service = lookup::service(state, &start.target)?;
-        let job = job::create(state, &service, &start, call.job)?;
+        let job = planner::one_off::create(state, &service, &start, call.job)?;
         Ok(Change {
             ops: vec![Op::CreateService(Box::new(job))],
             answer: service.spec.name.clone(),
@@ -209,7 +206,7 @@ async fn wait<T>(control: &Control, find: impl Fn(&State) -> Option<T>) -> Optio
 /// Removes the jobs without a call, while this manager leads.
 pub async fn collect(control: &Control) {
     // A call is registered before its job exists.
-    let removals = |state: &State| job::removals(state, &control.one_offs.open());
+    let removals = |state: &State| planner::one_off::removals(state, &control.one_offs.open());
     loop {
         if !control.local.handle.read(removals).is_empty() {
             let remove = |state: &State, _| {

@@ -1,15 +1,16 @@
 //! Backups that users start: of a volume, and of the cluster's state.
 
-use super::{find, reported, repository_for};
+use super::reported;
 use crate::ReplyStream;
-use crate::backup::repository::save;
-use crate::control::{Control, volumes};
-use crate::jobs::backups::Backup;
-use crate::leader::repositories::series_suffix;
-use crate::refusal::Refusal;
+use crate::control::Control;
+use crate::jobs::state_upload::save;
 use api::model::Timestamp;
 use api::proto::{BackUpStateRequest, BackUpVolumeRequest, RepositoryReport};
 use api::state::State;
+use planner::backup::Backup;
+use planner::refusal::Refusal;
+use planner::repositories::{find, repository_for, series_suffix};
+use planner::volumes;
 use scheduler::volumes::{backups, observe, policies};
 use tonic::Status;
 
@@ -32,7 +33,7 @@ pub(super) fn asked(
 ) -> Result<Backup, Refusal> {
     let (observed, place) = (observe(state), request.place.clone().unwrap_or_default());
     volumes::refuse_plugin(state, &place.name)?;
-    let volume = volumes::find(&observed, &place.name)?;
+    let volume = planner::lookup::volume(&observed, &place.name)?;
     let node = volumes::choose(volume, &place.node, "--node")?.node;
     let repository = repository_for(state, &request.repository, &place.name, "--to")?;
     let policy = policies(state).remove(&place.name);

@@ -2,10 +2,9 @@
 
 use crate::backup::PASSPHRASE_MIN;
 use crate::control::volumes::caller;
-use crate::control::{Change, Control, lookup, validate};
+use crate::control::{Change, Control};
 use crate::leader::failed_on;
-use crate::leader::repositories::{Session, able_node, client, find, holder};
-use crate::refusal::Refusal;
+use crate::leader::repositories::{Session, client};
 use api::message;
 use api::model::{LEVEL_0_2, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{
@@ -15,6 +14,9 @@ use api::proto::{
 use api::state::{Op, State};
 use api::text::printable;
 use futures_util::future::try_join_all;
+use planner::refusal::Refusal;
+use planner::repositories::{able_node, find, holder};
+use planner::{lookup, validate};
 use tonic::{Request, Status};
 
 /// Maximum size of all settings of a repository, bytes.

@@ -1,20 +1,27 @@
 //! Starts, shows and cancels restores of volumes.
 
-use super::{find, point_in_time, put_back, repository_for, restore_plan, snapshots};
-use crate::control::volumes::bin;
-use crate::control::{Change, Control, lookup, volumes};
-use crate::findings::backups::restore_wait;
-use crate::jobs::restores::{RestoreProgress, undo_switch};
-use crate::refusal::Refusal;
-use api::model::{LATEST, Message, RestoreStep, VolumeRestore, bin_origin, data_title};
-use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
+use super::snapshots;
+use crate::control::{Change, Control};
+use crate::jobs::restores::undo_switch;
+use crate::leader::progress::RestoreProgress;
+use api::message;
+use api::model::{Doubt, LATEST, Message, RestoreStep, VolumeRestore, bin_origin, data_title};
+use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace, VolumeSnapshot};
 use api::state::State;
 use api::wire::Marked;
+use planner::findings::backups::restore_wait;
+use planner::refusal::Refusal;
+use planner::repositories::{find, repository_for};
+use planner::restore::restore_plan::choose;
+use planner::restore::{point_in_time, put_back, restore_plan};
+use planner::volumes::bin;
+use planner::{lookup, volumes};
 use rpc::messages::{of_status, refusal};
+use rpc::remarks::InDoubt;
 use scheduler::volumes::{observe, put, restores};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Longest time to wait until a node reports a volume that has just reached its bin.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -86,7 +93,9 @@ pub async fn start(
         crate::jobs::archives::refresh(control, &request.name).await;
         let time = request.at.filter(|at| *at != LATEST);
         let mut snapshots = match time.filter(|_| request.repository.is_empty()) {
-            Some(at) => point_in_time::read(control, Some(&repository), &request.name, at).await?,
+            Some(at) => {
+                super::point_in_time::read(control, Some(&repository), &request.name, at).await?
+            }
             None => snapshots::read(control, &repository, &request.name).await?,
         };
         if let Some(at) = time {
@@ -100,7 +109,7 @@ pub async fn start(
                 .flat_map(|snapshot| &mut snapshot.parts)
                 .for_each(|part| part.log = None);
         }
-        let (chosen, end) = restore_plan::settled(control, &request, &snapshots)?;
+        let (chosen, end) = settled(control, &request, &snapshots)?;
         let at = if request.at == Some(LATEST) {
             chosen.log_end(&request.name)
         } else {
@@ -228,4 +237,37 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStat
     };
     control.change(undo).await?;
     get(control, place).await
+}
+
+/// Returns the snapshot that a request names, or else the best one with the end of its log. In doubt, the user is asked or warned.
+pub(super) fn settled<'s>(
+    control: &Control,
+    request: &RestoreVolumeRequest,
+    snapshots: &'s [VolumeSnapshot],
+) -> Result<(&'s VolumeSnapshot, Option<i64>), Status> {
+    let (name, title) = (&request.name, data_title(&request.name));
+    let (chosen, ranking) = control.read_own(|state| choose(state, request, snapshots))?;
+    let needs_user = |doubt: &Doubt| match control.in_doubt {
+        InDoubt::Warn => *doubt == Doubt::SeveralClusters,
+        // Its user expects the last snapshot.
+        InDoubt::Unheard => matches!(
+            doubt,
+            Doubt::SeveralClusters | Doubt::MoreData | Doubt::Restored
+        ),
+        InDoubt::Ask | InDoubt::Continue => false,
+    };
+    if let Some(doubt) = ranking.doubt.filter(needs_user) {
+        return Err(refusal(
+            Code::FailedPrecondition,
+            message!(
+                "{}", doubt.text(&title);
+                "see {command}, and choose one with --snapshot" => volume_snapshots(None)
+            ),
+        ));
+    }
+    control.settle(name, &ranking.to_message(&title))?;
+    Ok((
+        chosen,
+        ranking.copies.first().and_then(|best| Some(best.until?.0)),
+    ))
 }

@@ -1,78 +1,27 @@
 //! Lists and chooses the snapshots of volumes, and reads dumps. They are read from the repositories, so they may be those of another cluster.
 
-use super::{find, repository_for, restore_plan};
 use crate::ReplyStream;
 use crate::control::Control;
-use crate::leader::repositories::{Session, check_release, generation};
+use crate::leader::repositories::Session;
 use crate::leader::{Leader, failed_on};
-use crate::refusal::Refusal;
-use api::model::{
-    ClusterVolume, DataCopy, Line, Message, Ranking, Repository, VolumeCopy, data_title, rank,
-    short_snapshot,
-};
+use api::model::{DataCopy, Line, Repository, data_title, rank};
 use api::proto::{
-    DataChunk, ListSnapshotsRequest, ReadDumpRequest, RestoreVolumeRequest, SnapshotPart,
-    Snapshots, VolumeSnapshot,
+    DataChunk, ListSnapshotsRequest, ReadDumpRequest, RestoreVolumeRequest, Snapshots,
+    VolumeSnapshot,
 };
 use api::state::State;
 use api::text::printable;
-use api::{advice, message, warning};
+use api::{message, warning};
 use futures_util::{StreamExt, TryStreamExt};
+use planner::refusal::Refusal;
+use planner::repositories::{check_release, find, repository_for};
+use planner::restore::snapshots::{later_files, part, ranked, title};
 use rpc::messages::refusal;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::{Code, Status};
 
 /// Time for which a command that only names snapshots waits for their list.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Returns a volume's part of a snapshot.
-pub(in crate::control) fn part<'s>(
-    snapshot: &'s VolumeSnapshot,
-    name: &str,
-) -> Option<&'s SnapshotPart> {
-    snapshot.parts.iter().find(|part| part.name == name)
-}
-
-/// Ranks snapshots of a volume. `of` is the copy whose data they would replace.
-pub(in crate::control) fn ranked<'s>(
-    state: &State,
-    name: &str,
-    of: Option<(&ClusterVolume, &VolumeCopy)>,
-    snapshots: impl Iterator<Item = &'s VolumeSnapshot>,
-) -> Ranking {
-    let generation = |it| generation(state, it).and_then(|number| u32::try_from(number).ok());
-    let (all, line) = (
-        Vec::from_iter(snapshots),
-        of.map(|(volume, copy)| volume.line(copy)),
-    );
-    // The end of an archive belongs to its last base.
-    let last_bases = BTreeMap::from_iter(
-        all.iter()
-            .filter_map(|base| Some((&base.log(name)?.archive, &base.id))),
-    );
-    let mut copies = Vec::from_iter(
-        all.iter()
-            .filter_map(|it| DataCopy::of_snapshot(it, name, generation(it))),
-    );
-    // A restored volume without a backup of its own continues from the time that the user has chosen.
-    let unsaved = line.as_ref().filter(|line| {
-        copies
-            .iter()
-            .all(|copy| copy.descent.line != line.start.line)
-    });
-    for copy in &mut copies {
-        copy.until = match unsaved.and_then(|line| line.origin.as_ref()) {
-            Some(origin) if origin.snapshot == copy.id => {
-                copy.until.and(Some(origin.at)).filter(|at| *at > copy.at)
-            }
-            _ => copy
-                .until
-                .filter(|_| last_bases.values().any(|id| **id == copy.id)),
-        };
-    }
-    rank(copies, line.as_ref())
-}
 
 /// Ranks the copies of a volume that the state knows together with the other snapshots in the repository of its last backup.
 /// Returns the candidates, the best snapshot and all copies on nodes. A repository that doesn't answer soon adds nothing.
@@ -118,43 +67,6 @@ pub(in crate::control) async fn complete(
     shown.map(|(_, it)| it).collect()
 }
 
-/// Returns a text such as `snapshot 4f1c9a2e of 2026-01-02T03:04:05Z from node node1`.
-pub(super) fn title(snapshot: &VolumeSnapshot) -> String {
-    let time = |ms| jiff::Timestamp::from_millisecond(ms).unwrap_or_default();
-    let restored = snapshot.restored_at.map(time);
-    printable(&format!(
-        "snapshot {} of {:.0} from node {}{}",
-        short_snapshot(&snapshot.id),
-        time(snapshot.at),
-        snapshot.hostname,
-        restored.map_or_else(String::new, |at| format!(
-            " of the cluster that was restored at {at:.0}"
-        ))
-    ))
-}
-
-/// Returns the way to continue from a dump.
-pub(super) fn dump_cure(id: &str, name: &str) -> Message {
-    let id = short_snapshot(id);
-    advice!("pipe {command} into the client of an empty database" => volume_dump(None, &id, &name))
-}
-
-/// Warns of the last snapshot with files of the same copy, if it is later than a dump.
-pub(super) fn later_files(
-    dump: &VolumeSnapshot,
-    files: &[VolumeSnapshot],
-    name: &str,
-) -> Option<Message> {
-    let copy_in = |snapshot| part(snapshot, name).map(|part| &part.copy);
-    let later = files
-        .iter()
-        .rfind(|other| other.at > dump.at && copy_in(other) == copy_in(dump))?;
-    Some(warning!(
-        "{} is later than this dump, and has the files of {}", title(later), data_title(name);
-        "to restore those: {command}" => volume_restore_only(&short_snapshot(&later.id), &name)
-    ))
-}
-
 /// Returns a dump, after a message with its title.
 pub async fn read_dump(
     control: &Control,
@@ -178,7 +90,7 @@ pub async fn read_dump(
             ),
         ));
     }
-    let (snapshot, _) = restore_plan::settled(control, &request, &dumps)?;
+    let (snapshot, _) = super::restore::settled(control, &request, &dumps)?;
     if matches!(request.snapshot.as_str(), "" | "latest") {
         control
             .remarks()
@@ -262,7 +174,7 @@ pub async fn list(control: &Control, request: ListSnapshotsRequest) -> Result<Sn
 
 /// Marks the logs that have no gap, and that a node keeps current. An idle database uploads nothing for minutes.
 fn mark_growing(state: &State, snapshots: &mut [VolumeSnapshot]) {
-    let growing = crate::findings::archives::growing(state);
+    let growing = planner::findings::archives::growing(state);
     for log in snapshots
         .iter_mut()
         .flat_map(|snapshot| &mut snapshot.parts)

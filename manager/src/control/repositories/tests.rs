@@ -1,18 +1,19 @@
 mod disaster;
 
-use super::{backup, restore_plan};
-use crate::control::deploy;
-use crate::findings::backups as health;
-use crate::findings::losses;
-use crate::findings::volumes::Volumes;
-use crate::jobs::{backups::Backup, checks};
-use crate::refusal::Refusal;
+use super::backup;
+use crate::jobs::checks;
 use crate::testing::{self, apply, running, state_of};
 use api::model::*;
 use api::proto::{
     BackUpVolumeRequest, RestoreVolumeRequest, SnapshotPart, VolumePlace, VolumeSnapshot,
 };
 use api::state::{Op, State};
+use planner::backup::Backup;
+use planner::deploy;
+use planner::findings::losses;
+use planner::findings::volumes::Volumes;
+use planner::refusal::Refusal;
+use planner::restore::restore_plan;
 
 const NOW: Timestamp = Timestamp(1_000);
 
@@ -253,7 +254,7 @@ fn a_repository_is_checked_daily_and_only_a_full_check_refutes_another() {
 #[test]
 fn the_loss_and_the_removal_of_a_node_name_its_repository() {
     let mut state = cluster(&[2]);
-    let notes = crate::control::volumes::notes::of_removal(&state, NodeId(1));
+    let notes = planner::volumes::notes::of_removal(&state, NodeId(1));
     assert!(
         notes[0].contains("repository near with all its snapshots"),
         "{notes:?}"
@@ -268,10 +269,10 @@ fn the_loss_and_the_removal_of_a_node_name_its_repository() {
         addr: None,
     };
     apply(&mut state, vec![down]);
-    let findings = health::findings(&Volumes::of(&state), NOW);
+    let findings = planner::findings::backups::findings(&Volumes::of(&state), NOW);
     assert!(findings[0].cause.ends_with("which is down"), "{findings:?}");
     lose(&mut state, 1);
-    let findings = health::findings(&Volumes::of(&state), NOW);
+    let findings = planner::findings::backups::findings(&Volumes::of(&state), NOW);
     assert!(
         findings[0]
             .cause
@@ -414,9 +415,10 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     apply(&mut state, ops);
     assert_eq!(state.repository_users("near"), ["volume data"]);
 
-    let findings = health::findings(&Volumes::of(&state), NOW);
+    let findings = planner::findings::backups::findings(&Volumes::of(&state), NOW);
     assert!(findings.len() == 1 && findings[0].cause.contains("would be lost together"));
-    let warnings = health::findings(&Volumes::of(&state), NOW.plus_ms(4 * 3_600_000));
+    let warnings =
+        planner::findings::backups::findings(&Volumes::of(&state), NOW.plus_ms(4 * 3_600_000));
     assert_eq!(warnings[0].object.name, "data");
     assert!(warnings[0].object.stack().is_some());
     assert!(warnings[0].cause.contains("overdue by 3 h"), "{warnings:?}");
@@ -430,7 +432,7 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
         addr: None,
     };
     apply(&mut state, vec![downgrade]);
-    let findings = health::findings(&Volumes::of(&state), NOW);
+    let findings = planner::findings::backups::findings(&Volumes::of(&state), NOW);
     assert!(findings[0].text().contains("runs an earlier version"));
 
     let (ops, reply) = deploy::plan(&state, &file(None), &Default::default(), NOW, || 2).unwrap();
@@ -527,8 +529,13 @@ fn a_dump_names_a_later_snapshot_with_files() {
         at,
         ..Default::default()
     };
-    let warning =
-        |at| super::snapshots::later_files(&taken("aaaaaaaa", at), &[taken("bbbbbbbb", 2)], "db");
+    let warning = |at| {
+        planner::restore::snapshots::later_files(
+            &taken("aaaaaaaa", at),
+            &[taken("bbbbbbbb", 2)],
+            "db",
+        )
+    };
     assert!(warning(1).unwrap().contains("snapshot bbbbbbbb"));
     assert_eq!(warning(3), None);
 }

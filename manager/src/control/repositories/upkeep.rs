@@ -1,14 +1,15 @@
 //! Checks and prunes repositories.
 
-use super::{find, reported};
+use super::reported;
 use crate::ReplyStream;
 use crate::control::{Change, Control};
 use crate::jobs::checks::{noted, run_check};
-use crate::leader::repositories::{Session, check_release};
-use crate::refusal::Refusal;
+use crate::leader::repositories::Session;
 use api::model::{RepositoryCheck, Timestamp, data_title};
 use api::proto::{CheckRepositoryRequest, PruneRepositoryRequest, PruneRequest, RepositoryReport};
 use api::state::{Op, State};
+use planner::refusal::Refusal;
+use planner::repositories::{check_release, find};
 use scheduler::volumes::put;
 use tonic::Status;
 

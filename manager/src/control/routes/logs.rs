@@ -1,9 +1,8 @@
 //! The latest requests of all nodes' proxies.
 
-use super::{agent, in_time, serving_nodes};
+use super::{agent, in_time};
 use crate::ReplyStream;
 use crate::control::Control;
-use crate::refusal::Refusal;
 use api::message;
 use api::model::{Node, NodeId, NodeState};
 use api::proto::{
@@ -12,6 +11,8 @@ use api::proto::{
 use api::state::State;
 use api::text::{format_timestamp, printable};
 use futures_util::future::join_all;
+use planner::proxies::serving_nodes;
+use planner::refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::mpsc;

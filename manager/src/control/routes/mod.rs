@@ -1,19 +1,20 @@
 //! Routes: their state on the nodes, and their list.
 
-mod logs;
+pub(super) mod logs;
 
 use api::text::printable;
 pub use logs::{logs, target};
 
-use super::{Control, lookup};
-use crate::certificates;
-use crate::dispatch::route_servers;
-use crate::leader::proxies::{agent, in_time, inspect, serving_nodes};
+use super::Control;
+use crate::leader::proxies::{agent, in_time, inspect};
 use crate::leader::route_trials::try_all;
-use crate::refusal::Refusal;
 use api::model::Node;
 use api::proto::{ListRoutesReply, ListRoutesRequest, RouteError, RouteRow};
 use api::state::State;
+use planner::dispatch::routes::servers as route_servers;
+use planner::lookup;
+use planner::proxies::serving_nodes;
+use planner::refusal::Refusal;
 use scheduler::routes::is_manager;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -99,7 +100,8 @@ fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply
                 .try_into()
                 .unwrap_or(u32::MAX),
             wanted_tasks: service.map_or(0, |service| state.desired_tasks(service)),
-            certificate: own.map(|own| certificates::row(state, &route.host, *own, now)),
+            certificate: own
+                .map(|own| planner::certificates::report::row(state, &route.host, *own, now)),
             last_error: None,
             trial: None,
         })

@@ -1,11 +1,10 @@
 //! Creates, exports, imports and forgets volumes. Archives pass through the leader without being stored.
 
-use super::{caller, check_level, choose, find, refuse_plugin};
+use super::caller;
 use crate::ReplyStream;
 use crate::control::repositories::snapshots;
-use crate::control::{Change, Control, lookup, validate};
-use crate::leader::{data_node, failed_on};
-use crate::refusal::Refusal;
+use crate::control::{Change, Control};
+use crate::leader::failed_on;
 use api::Streaming;
 use api::model::{
     ClusterVolume, Command, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy,
@@ -14,6 +13,11 @@ use api::model::{
 use api::proto::{Candidates, CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
 use futures_util::TryStreamExt;
+use planner::lookup::data_node;
+use planner::lookup::volume as find;
+use planner::refusal::Refusal;
+use planner::volumes::{check_level, choose, refuse_plugin};
+use planner::{lookup, validate};
 use rpc::chunks;
 use scheduler::volumes::{self, Observed, copies, observe, put};
 use std::sync::Arc;

@@ -1,18 +1,20 @@
 //! Project files. Clients upload them to the leader's node, and nodes read them through the leader from any node that has
 //! them. They may contain keys, so only managers and the nodes of their tasks get them.
 
-use super::{caller, check_level};
+use super::caller;
 use crate::ReplyStream;
 use crate::control::Control;
 use crate::jobs::spares;
-use crate::leader::{data_node, failed_on};
+use crate::leader::failed_on;
 use api::Streaming;
-use api::model::{DataChange, DataChangeKind, NodeId, Role};
+use api::model::{NodeId, Role};
 use api::proto::{DataChunk, Digests, Done, FilesRequest, ListNeededRequest, Needed};
 use api::state::State;
 use futures_util::TryStreamExt;
+use planner::lookup::data_node;
+use planner::volumes::check_level;
+use planner::volumes::needed::needed;
 use rpc::chunks;
-use std::collections::BTreeSet;
 use tonic::{Request, Status};
 
 pub async fn find(control: &Control, request: Digests) -> Result<Digests, Status> {
@@ -82,48 +84,6 @@ pub async fn read(
     Err(Status::not_found(
         "no node that is up has the deployed files; deploy the stack again",
     ))
-}
-
-/// Returns the services and project files of all configurations that run or may return in a rollback.
-pub fn needed(state: &State) -> Needed {
-    let tasks = || {
-        state
-            .tasks()
-            .values()
-            .filter(|task| !task.status.state.is_ended())
-    };
-    let changes = state.records::<DataChange>().map(|it| it.content);
-    let left = Vec::from_iter(changes.filter(|it| it.kind == DataChangeKind::SetAside));
-    let has_ended = |id| {
-        !state.services().contains_key(&id)
-            && state
-                .tasks_of_service(id)
-                .all(|it| it.status.state.is_ended())
-    };
-    let set_aside = left.iter().filter(|it| has_ended(it.service));
-    let ids: BTreeSet<_> = state
-        .services()
-        .keys()
-        .copied()
-        .chain(tasks().map(|task| task.service))
-        .chain(left.iter().map(|it| it.service))
-        .collect();
-    let of_services = state
-        .kept_specs()
-        .chain(state.removed_specs())
-        .map(|spec| &spec.template);
-    let templates =
-        of_services.chain(tasks().filter_map(|task| state.template(task).map(AsRef::as_ref)));
-    let digests: BTreeSet<&str> = templates
-        .flat_map(|template| template.project_digests())
-        .collect();
-    Needed {
-        service_ids: ids.iter().map(ToString::to_string).collect(),
-        set_aside: set_aside
-            .map(|it| (it.service.to_string(), it.service_name.clone()))
-            .collect(),
-        digests: digests.into_iter().map(str::to_owned).collect(),
-    }
 }
 
 pub async fn list_needed(control: &Control, _: ListNeededRequest) -> Result<Needed, Status> {

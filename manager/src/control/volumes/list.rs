@@ -1,7 +1,7 @@
 //! Named volumes: list and remove. The nodes have them; the state knows the names, also of nodes that are down.
 
-use crate::control::{Control, lookup};
-use crate::refusal::{Refusal, reason};
+use crate::control::Control;
+use crate::statuses::reason;
 use api::model::{
     Command, CopyState, MountSource, NodeId, NodeState, aside_origin, bin_origin, is_folder,
 };
@@ -13,11 +13,12 @@ use api::proto::{
 use api::state::State;
 use api::{advice, convert, message};
 use futures_util::future::join_all;
+use planner::lookup;
+use planner::refusal::Refusal;
 use rpc::messages::refusal;
 use scheduler::volumes::{moves, observe};
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// Timeout of a node's list.
@@ -224,7 +225,7 @@ fn merge(
             }));
     }
     add_state(state, names, &mut reply.volumes);
-    crate::findings::backups::add_to_rows(state, rpc::now(), &mut reply.volumes);
+    planner::findings::backups::add_to_rows(state, rpc::now(), &mut reply.volumes);
     let key = |row: &VolumeRow| {
         (
             row.volume.as_ref().map(|v| v.name.clone()),
@@ -392,7 +393,7 @@ pub async fn remove(
     let holder = match holder(&name, &listed) {
         Ok(holder) => holder,
         Err(refusal) => {
-            let removed = super::bin::newest(&state, &name)
+            let removed = planner::volumes::bin::newest(&state, &name)
                 .filter(|_| is_permanent && listed.volumes.is_empty());
             return Err(match removed {
                 Some((node, kept)) => in_bin_already(&lookup::name(node), kept),

@@ -1,13 +1,15 @@
 //! Starts, shows and cancels moves of volumes, and plans the drain of a node.
 
-use super::{check_level, choose, find, refuse_plugin};
-use crate::control::{Change, Control, lookup};
-use crate::leader::data_node;
-use crate::refusal::Refusal;
+use crate::control::{Change, Control};
 use api::message;
-use api::model::{Availability, CopyState, MoveStep, Node, NodeState, is_folder};
+use api::model::{CopyState, MoveStep, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
-use api::state::{Op, State};
+use api::state::State;
+use planner::lookup;
+use planner::lookup::data_node;
+use planner::lookup::volume as find;
+use planner::refusal::Refusal;
+use planner::volumes::moves::{begin, left_behind};
 use scheduler::volumes::{moves, observe, put};
 use tonic::Status;
 
@@ -21,85 +23,6 @@ pub async fn start(control: &Control, place: VolumePlace) -> Result<MoveStatus, 
         })
         .await?;
     get(control, place).await
-}
-
-/// Returns the transaction that starts a move. It is empty if this move is in progress already.
-///
-/// # Errors
-/// `AlreadyExists` if the volume is on that node, or the reason why it can't move.
-pub fn begin(
-    state: &State,
-    place: &VolumePlace,
-    ids: &mut dyn FnMut() -> u128,
-) -> Result<Vec<Op>, Refusal> {
-    check_level(state)?;
-    let (observed, name) = (observe(state), &place.name);
-    if is_folder(name) {
-        return Err(Refusal::invalid(format!(
-            "{name} is a folder, and only named volumes move; drain its node, and copy the folder to another"
-        )));
-    }
-    refuse_plugin(state, name)?;
-    let volume = find(&observed, name)?;
-    let from = choose(volume, &place.from, "--from")?.node;
-    let wanted = (!place.node.is_empty())
-        .then(|| lookup::node(state, &place.node))
-        .transpose()?;
-    if let Some(moving) = volume.moving() {
-        return match moving.from == from
-            && moving.promotion.is_none()
-            && wanted.is_none_or(|to| to.id == moving.to)
-        {
-            true => Ok(Vec::new()),
-            false => Err(Refusal::first(message!(
-                "volume {name} is moving elsewhere";
-                "{command} ends that" => volume_move_cancel(&name)
-            ))),
-        };
-    }
-    let from = data_node(state, from)?;
-    let mut targets: Vec<&Node> = match &wanted {
-        Some(to) if to.id == from.id => {
-            return Err(Refusal::taken(format!(
-                "volume {name} is on node {} already",
-                lookup::name(to)
-            )));
-        }
-        Some(to) => vec![to],
-        None => state
-            .nodes()
-            .values()
-            .map(AsRef::as_ref)
-            .filter(|node| {
-                node.id != from.id
-                    && node.status.state == NodeState::Ready
-                    && node.spec.availability == Availability::Active
-            })
-            .collect(),
-    };
-    let group = moves::group(state, &observed, name, from.id);
-    targets.sort_by_cached_key(|node| {
-        (
-            !moves::uses_standby(&observed, &group, [from.id, node.id]),
-            node.description.low_disk_bytes.is_some(),
-            state
-                .tasks_of_node(node.id)
-                .filter(|task| task.is_running())
-                .count(),
-        )
-    });
-    let mut first_reason = None;
-    for to in targets {
-        match moves::begin(state, &observed, &group, [&from, to], ids) {
-            Ok(ops) => return Ok(ops),
-            Err(reason) => first_reason = first_reason.or(Some(reason)),
-        }
-    }
-    let reason = first_reason
-        .unwrap_or_else(|| message!("no other node accepts tasks"; "see {command}" => node_ls()));
-    Err(Refusal::first(
-        reason.after(format_args!("volume {name} can't move: ")),
-    ))
 }
 
 pub async fn get(control: &Control, place: VolumePlace) -> Result<MoveStatus, Status> {
@@ -160,14 +83,6 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
     })
 }
 
-fn left_behind(task: &api::model::Task) -> String {
-    format!(
-        "{}: its writes to {} are in no named volume and don't move",
-        task.name(),
-        task.status.slot_data.join(", ")
-    )
-}
-
 pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus, Status> {
     control
         .change(|state, _| {
@@ -213,9 +128,9 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
             .tasks_of_node(node.id)
             .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
         let staying = staying.map(|task| left_behind(task));
-        for line in
-            staying.chain(super::notes::repositories_on(state, node.id).map(|it| it.to_string()))
-        {
+        for line in staying.chain(
+            planner::volumes::notes::repositories_on(state, node.id).map(|it| it.to_string()),
+        ) {
             plan.immovable.push(line.clone());
             plan.stops.push(line);
         }

@@ -142,10 +142,10 @@ fn wait_max(state: &State, task: &Task) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatch::core::Core;
     use crate::testing::{self, apply, running_on, state_of};
     use api::model::{NetworkAttachment, NetworkId};
     use api::state::Op;
+    use planner::dispatch::core::Core;
 
     const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

@@ -2,40 +2,16 @@
 
 mod backup;
 
-pub(crate) use backup::{Backup, run};
+pub(crate) use backup::run;
 
-use super::{Due, Failure, History, Next, Outcome, Rules, Work, brings_policies};
+use super::{Work, brings_policies};
 use crate::leader::Leader;
-use api::model::{NodeId, Timestamp};
 use api::state::{Event, State};
+use planner::backup::Backup;
+use planner::jobs::agenda::History;
+use planner::jobs::backups::{Job, SETTLE_MS};
+use planner::jobs::failure::{Failure, Outcome};
 use scheduler::volumes::{backups, observe, put};
-
-/// Time for which changes are collected before the next search for due backups.
-const SETTLE_MS: u64 = 200;
-
-/// The backup that serves this volume first, on its node.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Job(pub String, pub NodeId);
-
-impl Rules for Job {
-    fn due(state: &State, now: Timestamp) -> Due<Self> {
-        let is_used = state
-            .all_policies()
-            .any(|(_, policy)| policy.backup.is_some());
-        let due = is_used.then(|| backups::due(state, &observe(state), now));
-        let backups::Due { runs, next } = due.unwrap_or_default();
-        Due {
-            jobs: Vec::from_iter(runs.into_keys().map(|(volume, node)| Self(volume, node))),
-            next_at: next,
-            is_used,
-        }
-    }
-
-    /// An attempt fails only if the state lacks its result.
-    fn after(&self, outcome: &Outcome, _: &mut History, _: u64) -> Next {
-        Next::Repeat(outcome.as_ref().map_or(10_000, |()| SETTLE_MS))
-    }
-}
 
 impl Work for Job {
     const SETTLE_MS: u64 = SETTLE_MS;

@@ -1,13 +1,15 @@
 //! Deletes the copy that a move has left on a node.
 
-use super::Job;
-use crate::jobs::{Cause, Failure, Outcome, Rules, standbys};
+use crate::jobs::standbys;
 use crate::leader::{Leader, failed_on};
 use api::convert::id_bytes;
 use api::model::{CopyId, NodeDescription, NodeId, TaskState};
 use api::proto::CopyName;
 use api::proto::standby_change::Action;
 use api::state::{Lookup, State};
+use planner::jobs::Rules;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::moves::Job;
 use scheduler::volumes::standby::work::{self, Removal};
 use std::time::Duration;
 

@@ -1,14 +1,15 @@
 //! Copies the volumes of a move to their new node.
 
-use super::PATIENCE_STOPPED_MS;
+use crate::jobs::spares;
 use crate::jobs::standbys::calls;
-use crate::jobs::{Outcome, spares};
 use crate::leader::{Leader, address, failed_on};
 use api::convert::id_bytes;
 use api::model::{CopyId, MoveStep, Node, VolumeMove};
 use api::proto::agent_client::AgentClient;
 use api::proto::{AgentVolumesRequest, CopyName, PullProgress, PullVolumeRequest};
 use api::state::State;
+use planner::jobs::failure::Outcome;
+use planner::jobs::moves::PATIENCE_STOPPED_MS;
 use scheduler::volumes::moves;
 use scheduler::volumes::standby::work;
 use std::sync::Arc;

@@ -3,12 +3,12 @@
 //! Any node can copy an image from one that has it, so two copies serve all nodes of one architecture, also later ones.
 
 use super::{COPIES, candidates, unpublished};
-use crate::images::inventory::Inventory;
-use crate::images::origin::{Trust, tagged_at};
 use api::model::{
     ContainerSpec, Node, PullPolicy, RegistryAuth, Role, Service, Timestamp, go_arch,
 };
 use api::state::State;
+use planner::images::inventory::Inventory;
+use planner::images::origin::{Trust, tagged_at};
 use scheduler::meets_constraints;
 use scheduler::volumes::{image_key, startable_specs, variant_key};
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,10 +143,10 @@ fn spread(nodes: &mut Vec<&Node>, service: &Service) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::images::inventory::Answer;
     use crate::testing::{node, running, service, state_of};
     use api::model::{LEVEL, NodeId, PinnedImage};
     use api::state::Op;
+    use planner::images::inventory::Answer;
 
     fn image(architecture: &str) -> PinnedImage {
         PinnedImage {

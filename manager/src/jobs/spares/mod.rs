@@ -2,15 +2,18 @@
 
 mod images;
 
-use super::{Due, History, Next, Outcome, Rules, Work};
+use super::Work;
 use crate::leader::{Leader, failed_on};
-use crate::lookup::are_workers_strict;
 use api::model::{
     Availability, ContainerSpec, LEVEL_0_2_PRE, Node, NodeId, NodeState, PullPolicy, RegistryAuth,
     Role, TaskTemplate, Timestamp,
 };
 use api::proto::{self, FilesRequest};
 use api::state::{Event, State};
+use planner::jobs::agenda::History;
+use planner::jobs::failure::Outcome;
+use planner::jobs::{Due, Next, Rules};
+use planner::lookup::are_workers_strict;
 use scheduler::volumes::image_key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +26,7 @@ const RESYNC_MS: u64 = 60_000;
 
 /// The check of all copies. A new template, or a change of the nodes that could take copies, makes a new one due.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job {
+pub(crate) struct Job {
     last_template: u64,
     nodes: Vec<(NodeId, Availability, bool)>,
 }

@@ -2,93 +2,21 @@
 //! `scheduler::volumes::standby` chooses the nodes.
 
 pub(crate) mod calls;
-mod progress;
 pub(crate) mod promotion;
 mod rounds;
 pub(crate) mod rows;
 
-pub(crate) use progress::{Results, StandbyProgress};
-pub use rounds::Rounds;
-use support::Backoff;
-
-use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work, brings_policies, spares};
+use super::{Work, brings_policies, spares};
 use crate::leader::Leader;
-use api::model::{NodeId, Timestamp};
+use api::model::NodeId;
 use api::state::{Event, State};
-use scheduler::volumes::standby::promote::{self, Request};
-use scheduler::volumes::standby::work::{self, Removal};
-use scheduler::volumes::standby::{is_used, sets};
-use scheduler::volumes::{image_key, observe};
-use std::collections::BTreeSet;
-
-/// Delay after the first failure. It doubles with each further one.
-const RETRY_MS: u64 = 1_000;
-/// Longest delay after failures, unless the interval of the rounds is longer.
-const RETRY_MAX_MS: u64 = 300_000;
+use planner::jobs::agenda::History;
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::standbys::Job;
+use scheduler::volumes::image_key;
+use scheduler::volumes::standby::promote::Request;
 /// Number of failures in a row from which users see the reason.
 const FAILURES_SHOWN: u32 = 3;
-
-/// A job for the standbys of a set of volumes.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Job {
-    /// All rounds of a set.
-    Rounds(Rounds),
-    /// The automatic promotion of a set.
-    Promote(String),
-    /// The removal of a copy from its place.
-    Remove(Removal),
-    /// The copy of an image, by its key, to a standby's node.
-    Image(NodeId, String),
-}
-
-fn backoff_ms(failures: u32, longest_ms: u64) -> u64 {
-    Backoff::ms(RETRY_MS, longest_ms).ms_after(failures.saturating_sub(1))
-}
-
-impl Rules for Job {
-    fn due(state: &State, now: Timestamp) -> Due<Self> {
-        let mut jobs = BTreeSet::from_iter(work::removals(state).into_iter().map(Self::Remove));
-        let (is_used, mut later) = (is_used(state), Vec::new());
-        if is_used {
-            let observed = observe(state);
-            for set in sets(state, &observed) {
-                match promote::due(state, &observed, &set).map(|at| at.or_long_ago(now)) {
-                    Some(at) if at < now => drop(jobs.insert(Self::Promote(set.name().into()))),
-                    at => later.extend(at.map(|at| Timestamp(at.0 + 1))),
-                }
-                let targets = work::targets(state, &observed, &set);
-                for service in set.group.services.values() {
-                    let key = image_key(&service.spec.template.container);
-                    jobs.extend(targets.iter().map(|node| Self::Image(*node, key.into())));
-                }
-                if let Some(policy) = set.policy.filter(|_| !targets.is_empty()) {
-                    jobs.insert(Self::Rounds(Rounds {
-                        set: set.name().into(),
-                        volumes: set.group.volumes.iter().cloned().collect(),
-                        ids: set.volumes(&observed).map(|own| set.id(own)).collect(),
-                        targets,
-                        policy,
-                    }));
-                }
-            }
-        }
-        Due {
-            jobs: Vec::from_iter(jobs),
-            next_at: later.into_iter().min(),
-            is_used,
-        }
-    }
-
-    fn after(&self, outcome: &Outcome, history: &mut History, _: u64) -> Next {
-        match self {
-            Self::Image(..) if outcome.is_ok() => Next::Done,
-            Self::Image(..) => Next::Repeat(backoff_ms(history.attempts, RETRY_MAX_MS)),
-            // The node's report ends the job.
-            Self::Remove(_) => Next::Repeat(backoff_ms(history.attempts, RETRY_MAX_MS / 10)),
-            Self::Promote(_) | Self::Rounds(_) => Next::Repeat(RETRY_MS),
-        }
-    }
-}
 
 impl Work for Job {
     fn matters(event: &Event, is_used: bool) -> bool {

@@ -1,13 +1,13 @@
 //! Starts a promotion. A move completes it.
 
 use crate::leader::{Change, Leader, failed_on};
-use crate::lookup;
-use crate::refusal::Refusal;
 use api::convert;
 use api::model::{Failover, Message, Node, NodeState, Timestamp};
 use api::proto::{StandbyInstants, StandbyNames};
 use api::state::State;
 use futures_util::future::join_all;
+use planner::lookup;
+use planner::refusal::Refusal;
 use rpc::auth::Principal;
 use scheduler::volumes::standby::Set;
 use scheduler::volumes::standby::promote::{self, Instants, Request};

@@ -1,12 +1,13 @@
 //! The rounds of one set of volumes.
 
+use super::FAILURES_SHOWN;
 use super::calls::pull;
-use super::{FAILURES_SHOWN, RETRY_MAX_MS, backoff_ms};
-use crate::jobs::{Cause, Failure};
 use crate::leader::Leader;
-use api::model::{CopyId, NodeId, StandbyPolicy, Timestamp};
+use api::model::{NodeId, Timestamp};
 use api::state::State;
 use futures_util::future::join_all;
+use planner::jobs::failure::{Cause, Failure};
+use planner::jobs::standbys::{RETRY_MAX_MS, Rounds, backoff_ms};
 use scheduler::volumes::standby::{Set, work};
 use scheduler::volumes::{observe, put};
 use std::time::Duration;
@@ -19,18 +20,6 @@ const REST_MAX_MS: u64 = 10_000;
 const STORED_LAG_MS: u64 = 15 * 60_000;
 /// Time for storing the result of a round.
 const STORE_BOUND: Duration = Duration::from_secs(10);
-
-/// The rounds of a set. They begin again after a change of any field.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rounds {
-    /// Name of the set.
-    pub set: String,
-    pub(super) volumes: Vec<String>,
-    pub(super) ids: Vec<Option<CopyId>>,
-    /// Nodes of the standbys.
-    pub targets: Vec<NodeId>,
-    pub(super) policy: StandbyPolicy,
-}
 
 /// Returns the time from the end of a round to the next. `failures` is the number of failed rounds in a row.
 fn rest_ms(every_ms: u64, took_ms: u64, failures: u32, is_full: bool) -> u64 {

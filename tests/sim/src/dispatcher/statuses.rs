@@ -8,7 +8,7 @@ use crate::raft::Origin;
 use crate::world::World;
 use api::model::{NodeId, TaskId, TaskStatus};
 use api::state::{Op, Transaction};
-use manager::decisions::news;
+use planner::dispatch::statuses::news;
 
 const RETRY_MS: u64 = 200;
 

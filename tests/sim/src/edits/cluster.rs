@@ -11,7 +11,8 @@ use api::model::{
 };
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
-use manager::decisions::{needed, sweep};
+use planner::garbage_collection::all as sweep;
+use planner::volumes::needed::needed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for which the cluster works after a change. Each release has a result by then.

@@ -8,7 +8,7 @@ use api::convert;
 use api::model::{Descent, MoveStep, NodeId, RestoreStep, VolumeBackup};
 use api::proto::standby_change::Action;
 use api::proto::{SnapshotPart, VolumeSnapshot};
-use manager::decisions::{Rules, moves, restores};
+use planner::jobs::{Rules, moves, restores};
 use scheduler::volumes::backups::{Parts, command_service, due, note_success};
 use scheduler::volumes::restores::volumes_of;
 use scheduler::volumes::standby::promote::{self, Request};

@@ -16,10 +16,14 @@ use api::model::{
 use api::proto::{ExecStart, RestoreVolumeRequest, VolumePlace};
 use api::state::{Op, State};
 use api::wire::Marked;
-use manager::decisions::{
-    Author, Refusal, Rollback, begin_move, begin_restore, guard, one_off_job, plan, postponed,
-    removal, rollback, scaling, single,
-};
+use planner::deploy::{Author, Rollback, plan, postponed, rollback, single};
+use planner::guard::judge as guard;
+use planner::one_off::create as one_off_job;
+use planner::refusal::Refusal;
+use planner::restore::restore_plan::begin as begin_restore;
+use planner::services::scaling;
+use planner::stacks::removal;
+use planner::volumes::moves::begin as begin_move;
 use std::collections::{BTreeMap, BTreeSet};
 
 const COMMAND_CHECK: &str = "a command blocks nothing";

@@ -11,7 +11,9 @@ use api::model::{
     TaskId, TaskState, Timestamp, VolumeMove,
 };
 use api::state::State;
-use manager::decisions::{Core, restore_wait, sweep};
+use planner::dispatch::core::Core;
+use planner::findings::backups::restore_wait;
+use planner::garbage_collection::all as sweep;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the first condition that doesn't hold yet.

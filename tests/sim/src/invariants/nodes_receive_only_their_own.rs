@@ -7,7 +7,7 @@ use agent::decisions::Desired;
 use api::convert;
 use api::model::{NodeId, TaskId};
 use bytes::Bytes;
-use manager::decisions::Core;
+use planner::dispatch::core::Core;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,8 @@ use super::order::Goal;
 use super::world::{AllData, World};
 use crate::edits::{Checked, fault};
 use api::model::{Finding, ReleaseResult, ServiceSpec, Severity};
-use manager::decisions::{release_findings, service_findings};
+use planner::findings::releases::findings as release_findings;
+use planner::findings::services::findings as service_findings;
 use std::collections::BTreeSet;
 
 /// The state after a release, as far as an interruption must not change it.

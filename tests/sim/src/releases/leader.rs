@@ -7,7 +7,10 @@ use crate::edits::cluster::is_up;
 use api::model::{NodeId, Release, RestoreStep, Route, Service, Timestamp};
 use api::proto::{ClosedPort, PortTrial, SnapshotPart, VolumeSnapshot};
 use api::state::Op;
-use manager::decisions::{Agenda, Cause, Failure, Rules, Switch, Task, releases, restores};
+use planner::jobs::agenda::{Agenda, Task};
+use planner::jobs::failure::{Cause, Failure};
+use planner::jobs::releases::Switch;
+use planner::jobs::{Rules, releases, restores};
 use scheduler::releases::steps::Step;
 use scheduler::volumes::restores::volumes_of;
 

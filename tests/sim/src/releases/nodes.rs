@@ -7,7 +7,7 @@ use crate::edits::Checked;
 use crate::edits::cluster::is_up;
 use api::model::{Reason, Task, TaskId, TaskState, TaskStatus, Timestamp};
 use api::state::State;
-use manager::decisions::news;
+use planner::dispatch::statuses::news;
 
 /// Time after which a program connects to its database, and listens.
 const START_MS: u64 = 1_500;

@@ -9,7 +9,9 @@ use crate::edits::{Checked, fault};
 use api::model::{RELEASES_KEPT, ReleaseResult};
 use api::proto::DeployStackReply;
 use api::state::Op;
-use manager::decisions::{Author, Refusal, Rollback, guard, plan, postponed, rollback};
+use planner::deploy::{Author, Rollback, plan, postponed, rollback};
+use planner::guard::judge as guard;
+use planner::refusal::Refusal;
 
 /// A release that has worked.
 #[derive(Clone)]

@@ -14,9 +14,9 @@ use api::model::{ClusterVolume, CopyId, MoveStep, NodeId, Timestamp};
 use api::proto::StandbyRound;
 use api::proto::standby_change::Action;
 use api::state::{Op, State, Transaction};
-use manager::decisions::{
-    Agenda, Cause, Failure, Outcome, Rules, Task, backups, moves, restores, standbys,
-};
+use planner::jobs::agenda::{Agenda, Task};
+use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::{Rules, backups, moves, restores, standbys};
 use scheduler::volumes::observe;
 use scheduler::volumes::standby::promote::{self, Request};
 use scheduler::volumes::standby::{Set, work};

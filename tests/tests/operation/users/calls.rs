@@ -8,7 +8,6 @@ use api::proto::*;
 use cluster_tests::Node;
 use cluster_tests::blackbox::calls::control;
 use rpc::auth::Principal;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 pub const PASSWORD: &str = "correct horse";

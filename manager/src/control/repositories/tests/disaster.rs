@@ -1,12 +1,12 @@
 //! The data that a cluster awaits after its restore from a repository, and the nodes that get it.
 
 use super::{NOW, cluster, lose, snapshot};
-use crate::control::repositories::resume;
 use crate::recovery::disaster::{Found, awaiting};
 use crate::testing::{self, apply};
 use api::model::*;
 use api::proto::{ResumeRestoreRequest, VolumeSnapshot};
 use api::state::{Op, State};
+use planner::restore::resume;
 use scheduler::volumes::{observe, put, restores};
 
 fn await_data(state: &mut State, snapshots: &[VolumeSnapshot]) {

@@ -2,17 +2,18 @@
 
 pub(in crate::control) mod stop;
 
-use super::{find, moves};
-use crate::control::{Change, Control, lookup};
-use crate::findings::standbys::why_no_rounds;
+use super::moves;
+use crate::control::{Change, Control};
 use crate::jobs::standbys::promotion::{self, set_of};
-use crate::jobs::standbys::rows;
-use crate::refusal::Refusal;
 use api::model::{CopyKind, Doubt, Failover, NodeId, data_title};
 use api::proto::{
     Candidates, MoveStatus, PromoteVolumeRequest, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
 };
 use api::state::State;
+use planner::findings::standbys::why_no_rounds;
+use planner::lookup;
+use planner::lookup::volume as find;
+use planner::refusal::Refusal;
 use scheduler::volumes::standby::{promote::Request, work};
 use scheduler::volumes::{observe, put};
 use std::time::Duration;
@@ -111,7 +112,9 @@ pub async fn sync(
         }
         let volume = find(&observed, name)?;
         let standbys = targets.iter().filter_map(|node| volume.standby_on(*node));
-        let row = |standby| rows::row(&control.standbys.results(), volume, set.home, standby, now);
+        let row = |standby| {
+            planner::standbys::row(&control.standbys.results(), volume, set.home, standby, now)
+        };
         Ok(SyncVolumeReply {
             standbys: standbys.map(row).collect(),
             volumes: Vec::from_iter(set.group.volumes),

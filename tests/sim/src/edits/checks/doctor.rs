@@ -5,7 +5,7 @@ use crate::edits::disk::Mounted;
 use crate::edits::transcript::names;
 use crate::edits::{Checked, Counts, fault};
 use api::model::{Failover, NodeId, NodeState, data_title};
-use manager::decisions::losses;
+use planner::findings::losses::of_nodes as losses;
 use scheduler::volumes::observe;
 use scheduler::volumes::standby::Set;
 use scheduler::volumes::standby::promote::Request;

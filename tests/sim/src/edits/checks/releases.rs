@@ -9,7 +9,8 @@ use crate::edits::{Checked, Counts, fault};
 use api::model::{ServiceSpec, StackSpec};
 use api::state::Op;
 use api::wire::Marked;
-use manager::decisions::{Author, guard, plan};
+use planner::deploy::{Author, plan};
+use planner::guard::judge as guard;
 use std::collections::BTreeMap;
 
 /// Checks that the services which a bad release lacks still run, unless the release needs their place.

@@ -8,7 +8,7 @@ use api::model::{aside_origin, bin_origin, split_slot, unnamed_slot};
 use api::proto::RestoreVolumeRequest;
 use api::state::Op;
 use api::wire::Marked;
-use manager::decisions::begin_put_back;
+use planner::restore::put_back::begin as begin_put_back;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl User {

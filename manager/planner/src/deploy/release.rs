@@ -1,0 +1,318 @@
+//! Records a deploy or a rollback as a release of its stack, and removes old releases. Pure.
+
+use super::Plan;
+use crate::refusal::{OLD_MANAGER, Refusal};
+use api::model::{
+    LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
+    ReleaseResult, Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
+};
+use api::state::{Op, State};
+use api::{message, warning};
+use scheduler::releases::{closed, is_switching_data, restore_point, works};
+
+/// Maximum number of notices that a release remembers.
+const NOTICES_MAX: usize = 500;
+
+/// Origin of a release.
+#[derive(Debug, Default)]
+pub struct Author {
+    /// User, as in events.
+    pub user: String,
+    /// Description by the user.
+    pub message: String,
+    /// Digests of the notices that the client has printed itself.
+    pub notices: Vec<u64>,
+    /// Commit of the stack's source; empty for a user.
+    pub commit: String,
+}
+
+fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
+    let services = state
+        .services_of_stack(stack)
+        .filter(|it| leaving.iter().all(|gone| gone.service != it.id));
+    let mut specs: Vec<_> = services.map(|service| service.spec.clone()).collect();
+    specs.sort_by(|a, b| a.name.cmp(&b.name));
+    specs
+}
+
+impl Plan {
+    /// Adds a release if the plan changes the stack. `before` is the state without the plan, and `data` has the backups that a
+    /// rollback restores.
+    pub(super) fn record(
+        &mut self,
+        before: &State,
+        stack: &str,
+        author: &Author,
+        data: Vec<ReleaseData>,
+        ids: &mut dyn FnMut() -> u128,
+    ) -> Result<(), Refusal> {
+        self.reply
+            .add_remarks(virtual_addresses(&self.state, stack));
+        if before.level() < LEVEL_0_3 {
+            return Ok(());
+        }
+        let own = self.reply.notes.iter().map(|note| notice_digest(note));
+        let notices = own.chain(author.notices.iter().copied());
+        let notices = notices.take(NOTICES_MAX).collect();
+        let newest = before.releases(stack).next().map(|it| it.content);
+        if let Some(busy) = newest.filter(|it| is_switching_data(before, it)) {
+            return Err(Refusal::first(message!(
+                "release {} of stack {stack} is switching its volumes", busy.number;
+                "try again in a moment,";
+                "or see {command}" => status()
+            )));
+        }
+        if data.is_empty() && !self.is_release(before, newest) {
+            // The same file lets a failed release try again.
+            let again = newest.map(|it| match it.result {
+                ReleaseResult::Failed => Release {
+                    is_final: false,
+                    untried: changed_routes(before, it),
+                    ..it.with_result(ReleaseResult::Deploying)
+                },
+                _ => it.clone(),
+            });
+            let again = again.map(|it| Release { notices, ..it });
+            let again = again.filter(|it| Some(it) != newest);
+            self.ops.extend(again.map(|it| put(before, it)));
+            return Ok(());
+        }
+        let earlier = self.earlier_records(before, stack);
+        let numbers = earlier.iter().chain(newest).map(|it| it.number);
+        let mut release = Release {
+            stack: stack.to_owned(),
+            number: numbers.max().unwrap_or(0) + 1,
+            user: author.user.clone(),
+            message: release_text(&author.message).to_string(),
+            restores: self.reply.restores,
+            commit: author.commit.clone(),
+            services: specs(&self.state, stack, &self.leaving),
+            notices,
+            data,
+            ..Release::default()
+        };
+        self.reply.release = Some(release.number);
+        if let Some(preparing) = self.preparing(before, &release) {
+            if before.level() >= LEVEL_0_5 {
+                self.prepare(before, &earlier, preparing, ids)?;
+            } else if !preparing.data.is_empty() && !preparing.saves_data {
+                return Err(Refusal::first(format!("before_release: {OLD_MANAGER}")));
+            }
+            release.data.clear();
+        }
+        for record in earlier {
+            self.push_first(put(&self.state, record));
+        }
+        self.apply(before, release);
+        Ok(())
+    }
+
+    /// Returns true if the plan needs a release of its own.
+    fn is_release(&self, before: &State, newest: Option<&Release>) -> bool {
+        let reply = &self.reply;
+        let lists = [&reply.created, &reply.updated, &reply.removed];
+        lists.iter().any(|list| !list.is_empty())
+            || newest.is_some_and(|last| match reply.restores {
+                _ if !last.is_applied() => true,
+                // Without a release, the next rollback would have the same target.
+                Some(to) => last.number != to && last.restores != Some(to),
+                // The file has caught up with changes by hand, and a later rollback should return to it.
+                None => before.has_left(last),
+            })
+    }
+
+    /// Returns the end of a release that is still preparing, and a release for changes by other commands.
+    pub(super) fn earlier_records(&self, before: &State, stack: &str) -> Vec<Release> {
+        let newest = before.releases(stack).next().map(|it| it.content);
+        let given_up = newest.filter(|it| !it.is_applied()).map(|it| Release {
+            is_final: true,
+            ..closed(before, it, self.at).unwrap_or_else(|| it.clone())
+        });
+        let last = before.applied_releases(stack).next();
+        let found = Release {
+            stack: stack.to_owned(),
+            number: newest.map_or(0, |it| it.number) + 1,
+            message: "the stack as other commands had left it".into(),
+            services: specs(before, stack, last.map_or(&[], |last| &last.leaving)),
+            ..Release::default()
+        };
+        // Such as Docker's client, `service update`, or an earlier version of clusterd.
+        let is_unrecorded = last.is_none_or(|last| {
+            (last.result == ReleaseResult::Succeeded && before.has_left(last))
+                || before.is_mended(last)
+        });
+        let is_needed = is_unrecorded && !self.is_new && !found.services.is_empty();
+        let found = is_needed.then(|| closed(before, &found, self.at)).flatten();
+        given_up.into_iter().chain(found).collect()
+    }
+
+    /// Gives the last working release the routes that a command changes by hand while a later one has not worked. Those routes
+    /// then hold for the old tasks at once, and after a rollback.
+    pub(super) fn carry_routes(&mut self, before: &State, name: &str) {
+        let (Some(old), Some(new)) = (
+            before.service_by_name(name),
+            self.state.service_by_name(name),
+        ) else {
+            return;
+        };
+        let is_of_routes =
+            old.spec.routes != new.spec.routes && old.spec.template == new.spec.template;
+        let Some(mut worked) = before.worked_release(old).filter(|_| is_of_routes).cloned() else {
+            return;
+        };
+        for spec in worked.services.iter_mut().filter(|it| it.name == name) {
+            carry(&old.spec.routes, &new.spec.routes, &mut spec.routes);
+        }
+        self.push(self.state.put_record(&worked.record_name(), worked));
+    }
+
+    /// Adds an operation before all others. A release's result decides which configuration of a job a rollback restores.
+    fn push_first(&mut self, op: Op) {
+        if self.push(op) {
+            self.ops.rotate_right(1);
+        }
+    }
+
+    /// Stores a release whose configurations the plan has given to the services. It takes the place of the last such release.
+    pub(super) fn apply(&mut self, before: &State, release: Release) {
+        let stack = release.stack.clone();
+        let last = before.applied_releases(&stack).next();
+        if let Some(last) = last.and_then(|last| closed(before, last, self.at)) {
+            self.push_first(put(before, last));
+        }
+        let mut release = Release {
+            phase: ReleasePhase::Switching,
+            services: specs(&self.state, &stack, &self.leaving),
+            leaving: std::mem::take(&mut self.leaving),
+            file: None,
+            ..release
+        };
+        release.untried = changed_routes(&self.state, &release);
+        // A rollback keeps a number of replicas that was set by hand, but that is no part of a release.
+        let mut earlier = before.releases(&stack).map(|it| it.content);
+        let target = earlier.find(|it| Some(it.number) == release.restores);
+        for spec in &mut release.services {
+            let own = target.and_then(|it| it.service(&spec.name));
+            spec.mode = own.map_or(spec.mode, |it| it.mode);
+        }
+        if works(&self.state, &release, self.at) {
+            (release.result, release.phase) = (ReleaseResult::Succeeded, ReleasePhase::Watching);
+            for gone in std::mem::take(&mut release.leaving) {
+                self.push(Op::RemoveService(gone.service));
+            }
+        }
+        let leaving = release.leaving.iter();
+        let leaving = leaving.filter_map(|it| before.services().get(&it.service));
+        let note = |name| format!("service {name} runs until this release has worked");
+        self.reply
+            .add_remarks(leaving.map(|it| note(&it.spec.name)));
+        self.store(before, release);
+    }
+
+    /// Stores a release, and removes the old ones.
+    pub(super) fn store(&mut self, before: &State, release: Release) {
+        let stack = release.stack.clone();
+        self.push(put(before, release));
+        self.ops.extend(surplus(&self.state, &stack));
+    }
+}
+
+/// Repeats the change from the routes `old` to `new` in those of an earlier version.
+fn carry(old: &[Route], new: &[Route], earlier: &mut Vec<Route>) {
+    let at = |routes: &[Route], route: &Route| routes.iter().position(|it| it.is_at(route));
+    earlier.retain(|route| at(old, route).is_none() || at(new, route).is_some());
+    let program = |it: &Route| {
+        (
+            it.port,
+            it.strip_path,
+            it.task_https,
+            it.health_path.clone(),
+        )
+    };
+    for mut route in new.iter().filter(|it| !old.contains(it)).cloned() {
+        let own = at(earlier, &route).map(|place| earlier.remove(place));
+        // The earlier program may need other settings, unless the change is about them.
+        let is_kept = at(old, &route).is_some_and(|place| program(&old[place]) == program(&route));
+        if let Some(own) = own.filter(|_| is_kept) {
+            (
+                route.port,
+                route.strip_path,
+                route.task_https,
+                route.health_path,
+            ) = program(&own);
+        }
+        earlier.push(route);
+    }
+}
+
+/// Returns the services of a release whose routes have not answered with these tasks in the last release that worked.
+fn changed_routes(state: &State, release: &Release) -> Vec<String> {
+    let mut earlier = state.applied_releases(&release.stack);
+    let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
+    let is_changed = |spec: &&ServiceSpec| {
+        let known = worked.and_then(|it| it.service(&spec.name));
+        match known.filter(|it| it.template == spec.template) {
+            _ if spec.mode.replicas() == Some(0) => false,
+            Some(known) => spec.routes_beyond(known).next().is_some(),
+            None => spec.served_routes().next().is_some(),
+        }
+    };
+    let changed = release.services.iter().filter(is_changed);
+    changed.map(|spec| spec.name.clone()).collect()
+}
+
+/// Returns a warning for each `ipv4_address` that is not the address of a service's only container.
+fn virtual_addresses(state: &State, stack: &str) -> Vec<Message> {
+    let of_service = |service: &Service| {
+        let (spec, chosen) = (&service.spec, service.spec.addresses.first()?);
+        let is_virtual = spec
+            .addresses
+            .iter()
+            .any(|it| service.vips.contains_key(&it.network));
+        let effect = match spec.mode.replicas() {
+            Some(..=1) if !is_virtual => return None,
+            _ if !is_virtual => "belongs to only one of its containers",
+            Some(..=1) if spec.update.order == UpdateOrder::StopFirst => {
+                "leads to its container, which has another address, as in earlier versions. That changes once the stack is removed \
+                 and deployed again"
+            }
+            _ => {
+                "leads to its containers, which have other addresses. Only a single replica with the order stop-first has that address itself"
+            }
+        };
+        Some(warning!(
+            "service {}: ipv4_address {} {effect}",
+            spec.name,
+            chosen.addr
+        ))
+    };
+    state
+        .services_of_stack(stack)
+        .filter_map(|it| of_service(it))
+        .collect()
+}
+
+pub(super) fn put(state: &State, release: Release) -> Op {
+    state.put_record(&release.record_name(), release)
+}
+
+/// Returns the removals of a stack's old releases. These stay: the last one that worked, the one with its data, and the one that
+/// the services have.
+fn surplus(state: &State, stack: &str) -> Vec<Op> {
+    let mut earlier = state.releases(stack).skip(1).map(|stored| stored.content);
+    let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
+    let point = worked.and_then(|it| restore_point::after(state, it));
+    let pinned = [worked, point, state.applied_releases(stack).next()];
+    let old = state.releases(stack).skip(RELEASES_KEPT);
+    old.filter(|old| {
+        pinned
+            .iter()
+            .flatten()
+            .all(|it| it.number != old.content.number)
+    })
+    .map(|old| Op::remove_record::<Release>(old.name))
+    .collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,280 @@
+//! A release that prepares first: its first transaction changes no service, and its switch is planned again later. Pure.
+
+use super::Plan;
+use super::release::put;
+use crate::refusal::Refusal;
+use crate::restore::restore_plan::for_rollback;
+use api::model::{
+    RecordContent, Release, ReleasePhase, ReleaseResult, Service, ServiceId, ServiceSpec,
+    StackService, StackSpec, Timestamp,
+};
+use api::state::{Op, State, Transaction};
+use scheduler::releases::steps::routes_to_try;
+use scheduler::releases::{reaching_data, restore_point};
+use scheduler::volumes::{self, observe, restores};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the transaction that gives the services the configurations of a release that has prepared.
+///
+/// # Errors
+/// If another change has taken something that they need.
+pub fn switch(
+    state: &State,
+    release: &Release,
+    at: Timestamp,
+    mut new_id: impl FnMut() -> u128,
+) -> Result<Vec<Op>, Refusal> {
+    let mut plan = Plan::new(state, at, false);
+    (plan.resumes, plan.reply.restores) = (true, release.restores);
+    let stack = as_file(state, release, release.services.clone());
+    if release.restores.is_some() {
+        plan.roll_back(state, &stack, &release.stops, &mut new_id);
+    } else {
+        plan.stack(&stack);
+        plan.removals(&stack, true);
+        plan.find_failing_over(&stack);
+        plan.release_routes(&stack);
+        // A service with a chosen address comes first, so that no other one gets it.
+        let mut specs = release.services.clone();
+        specs.sort_by_key(|spec| spec.addresses.is_empty());
+        for spec in specs {
+            plan.put_service(spec, ServiceId(new_id()));
+        }
+        plan.finish_routes(state, stack.services.keys());
+    }
+    let mut plan = plan.result()?;
+    plan.apply(state, release.with_result(ReleaseResult::Deploying));
+    plan.result().map(|plan| plan.ops)
+}
+
+/// Returns the state after a transaction and the switch that it postpones, if it begins a release that prepares. The checks of a
+/// change apply to that switch while its user is there.
+///
+/// # Errors
+/// If the state refuses either.
+pub fn postponed(
+    state: &State,
+    ops: &[Op],
+    at: Timestamp,
+) -> Result<Option<(State, Vec<Op>)>, Refusal> {
+    let mut releases = ops.iter().filter_map(|op| match op {
+        Op::PutRecord(record) => Release::of(&record.body),
+        _ => None,
+    });
+    let Some(release) = releases.find(|it| !it.is_applied() && it.is_open()) else {
+        return Ok(None);
+    };
+    let (mut after, ops) = (state.clone(), ops.to_vec());
+    after.apply(state.revision() + 1, Transaction { at, ops })?;
+    // These services are never created, so any unused ids do.
+    let mut ids = u128::MAX / 2..;
+    let later = switch(&after, release, at, || ids.next().unwrap_or_default())?;
+    Ok(Some((after, later)))
+}
+
+/// Returns the end of each release that is still preparing while another command changes its stack. Its switch would undo that
+/// change. Scaling and restarts only end one that has failed, because a deploy sets the number of replicas in any case.
+#[must_use]
+pub fn overtaken(state: &State, ops: &[Op]) -> Vec<Op> {
+    let is_release = |op: &Op| matches!(op, Op::PutRecord(it) if Release::of(&it.body).is_some());
+    let ended = |op: &Op| {
+        let (old, new) = match op {
+            Op::UpdateService { id, spec, .. } => (&state.services().get(id)?.spec, Some(spec)),
+            Op::RemoveService(id) => (&state.services().get(id)?.spec, None),
+            _ => return None,
+        };
+        let release = state.releases(old.stack.as_deref()?).next()?.content;
+        let is_slight = new.is_some_and(|new| {
+            let mut same = (**new).clone();
+            (same.mode, same.template.force) = (old.mode, old.template.force);
+            same == *old
+        });
+        let ended = match release.result {
+            _ if release.phase != ReleasePhase::Preparing || !release.is_open() => return None,
+            _ if old.template.one_off.is_some() => return None,
+            ReleaseResult::Failed => release.clone(),
+            _ if is_slight => return None,
+            _ => release.with_result(ReleaseResult::Replaced),
+        };
+        let is_final = true;
+        Some((&release.stack, put(state, Release { is_final, ..ended })))
+    };
+    match ops.iter().any(is_release) {
+        true => Vec::new(),
+        false => Vec::from_iter(BTreeMap::from_iter(ops.iter().filter_map(ended)).into_values()),
+    }
+}
+
+/// Returns some configurations as a stack, with the volumes and policies that a release gives it.
+pub(super) fn as_file(state: &State, release: &Release, specs: Vec<ServiceSpec>) -> StackSpec {
+    let services = specs.into_iter().map(|spec| {
+        let service = StackService {
+            spec,
+            ..StackService::default()
+        };
+        (service.spec.name.clone(), service)
+    });
+    let present = state
+        .stacks()
+        .get(release.stack.as_str())
+        .map(AsRef::as_ref);
+    let file = release
+        .file
+        .as_ref()
+        .or(present)
+        .cloned()
+        .unwrap_or_default();
+    StackSpec {
+        name: release.stack.clone(),
+        services: services.collect(),
+        volumes: (file.volumes.into_iter())
+            .map(|name| (name, Default::default()))
+            .collect(),
+        policies: file.policies,
+        ..StackSpec::default()
+    }
+}
+
+impl Plan {
+    /// Returns the release with the work that comes before its switch, if there is any. The plan has its services.
+    pub(super) fn preparing(&self, before: &State, release: &Release) -> Option<Release> {
+        let (after, stack) = (&self.state, release.stack.as_str());
+        let old = |spec: &ServiceSpec| before.service_by_name(&spec.name).map(AsRef::as_ref);
+        let is_up = |it: &&Service| {
+            before
+                .tasks_of_service(it.id)
+                .any(|task| before.is_ready(task))
+        };
+        let changed = Vec::from_iter(release.services.iter().filter(|spec| {
+            old(spec).is_none_or(|it| {
+                it.spec.template != spec.template
+                    || it.spec.ports != spec.ports
+                    || it.paused().is_some()
+            })
+        }));
+        let has_new_image = |spec: &&&ServiceSpec| {
+            let old = old(spec)
+                .filter(is_up)
+                .map(|it| &before.working_spec(it).template.container);
+            let new = &spec.template.container;
+            !spec.job
+                && old.is_some_and(|it| {
+                    (&it.image, &it.pinned_image) != (&new.image, &new.pinned_image)
+                })
+        };
+        let has_new_route = |spec: &&ServiceSpec| {
+            old(spec).is_some_and(|it| routes_to_try(before, it, spec).next().is_some())
+        };
+        let mut next = Release {
+            phase: ReleasePhase::Preparing,
+            unfetched: changed
+                .iter()
+                .filter(has_new_image)
+                .map(|it| it.name.clone())
+                .collect(),
+            untried: release
+                .services
+                .iter()
+                .filter(has_new_route)
+                .map(|it| it.name.clone())
+                .collect(),
+            file: after
+                .stacks()
+                .get(stack)
+                .filter(|_| release.restores.is_none())
+                .map(|it| (**it).clone()),
+            ..release.clone()
+        };
+        // A rollback from a failed release must not wait: the site may be down, and the last good data has its backup.
+        let leaves_good = || {
+            before
+                .applied_releases(stack)
+                .next()
+                .is_some_and(|it| it.result == ReleaseResult::Succeeded)
+        };
+        if release.returns_data() {
+            next.stops = reaching_data(before, stack, &release.data);
+        } else if !changed.is_empty() && (release.restores.is_none() || leaves_good()) {
+            next.data = restore_point::needed(after, stack);
+            next.saves_data = release.restores.is_some();
+        }
+        // The update of a single service fetches its image itself, before it stops a task.
+        let is_idle = (next.unfetched.is_empty() || changed.len() == 1)
+            && next.untried.is_empty()
+            && next.data.is_empty();
+        (!is_idle).then_some(next)
+    }
+
+    /// Makes the transaction that stores a preparing release with its networks, secrets and configs, after the `earlier` records.
+    pub(super) fn prepare(
+        &mut self,
+        before: &State,
+        earlier: &[Release],
+        mut release: Release,
+        ids: &mut dyn FnMut() -> u128,
+    ) -> Result<(), Refusal> {
+        let mut first = Self::new(before, self.at, self.is_new);
+        if self.is_new {
+            let empty = StackSpec {
+                name: release.stack.clone(),
+                ..StackSpec::default()
+            };
+            first.stack(&empty);
+            first.removals(&empty, false);
+        }
+        let objects = self.ops.iter().filter(|op| {
+            matches!(
+                op,
+                Op::CreateNetwork(_) | Op::CreatePayload(_) | Op::UpdatePayload { .. }
+            )
+        });
+        for op in objects
+            .cloned()
+            .chain(earlier.iter().map(|it| put(before, it.clone())))
+        {
+            first.push(op);
+        }
+        if release.returns_data() {
+            first.begin_restores(before, &mut release, ids)?;
+        } else if !release.data.is_empty() {
+            let names = BTreeSet::from_iter(release.data.iter().map(|it| it.volume.as_str()));
+            self.reply
+                .add_remark(format!("a backup of {} comes first", api::text::few(names)));
+        }
+        first.store(before, release);
+        self.preparation = Some(first.result()?.ops);
+        Ok(())
+    }
+
+    /// Starts the downloads of a rollback, in place of those of an earlier one.
+    fn begin_restores(
+        &mut self,
+        before: &State,
+        release: &mut Release,
+        ids: &mut dyn FnMut() -> u128,
+    ) -> Result<(), Refusal> {
+        let (mut cleared, observed) = (Self::new(before, self.at, false), observe(before));
+        let running = observed.volumes.values().filter_map(|it| it.restoring());
+        let earlier = BTreeSet::from_iter(
+            running
+                .filter(|it| it.stack == release.stack)
+                .map(|it| it.id),
+        );
+        for volume in earlier
+            .into_iter()
+            .flat_map(|id| restores::cancel(&observed, id))
+        {
+            cleared.push(volumes::put(volume));
+        }
+        let started = for_rollback(&cleared.state, release, ids)?;
+        for mut volume in started {
+            volume.meta = before
+                .volumes()
+                .get(volume.name.as_str())
+                .map(|it| it.meta)
+                .unwrap_or_default();
+            self.push(volumes::put(volume));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,14 @@
+//! Computes the assignments of each node, and judges the nodes by their heartbeats. `manager::dispatch` has the sessions.
+
+mod batch;
+pub mod core;
+mod encryption;
+mod ingress;
+pub mod liveness;
+pub mod members;
+pub mod node_health;
+mod retained;
+pub mod routes;
+pub mod skew;
+pub mod statuses;
+mod view;

@@ -1,0 +1,245 @@
+//! Extracts what a node needs from the state. Pure.
+
+use api::convert;
+use api::model::{
+    Dependency, DependencyCondition, Network, NetworkId, Node, NodeId, NodeState, Payload,
+    PayloadId, Service, ServiceId, Task, TaskId, TaskState,
+};
+use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
+use api::state::{Holder, State};
+use api::template::TemplateValues;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Network as the nodes on it receive it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct NetworkTable {
+    pub view: NetworkView,
+    pub endpoints: BTreeMap<TaskId, Endpoint>,
+    pub services: BTreeMap<ServiceId, ServiceView>,
+}
+
+/// Returns whether a task is assigned to the node and hasn't ended. An ended task is withdrawn, which also acknowledges
+/// its last status.
+pub fn is_assigned(task: &Task, node: NodeId) -> bool {
+    task.node == Some(node) && !task.status.state.is_ended()
+}
+
+/// Returns the task as its node receives it, or `None` if its template was deleted.
+pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
+    let template = state.template(task)?;
+    let service = state.services().get(&task.service);
+    let spec = service.map(|service| &service.spec);
+    let stack = spec.and_then(|spec| spec.stack.clone());
+    let awaits = |on: &Dependency| {
+        on.condition == DependencyCondition::Healthy && on.service == *task.service_name
+    };
+    let mut of_stack = stack
+        .iter()
+        .flat_map(|stack| state.services_of_stack(stack));
+    let is_awaited = of_stack.any(|other| other.spec.depends_on.iter().any(awaits));
+    drop(of_stack);
+    let is_on_trial = service
+        .and_then(|it| it.proven.as_ref())
+        .is_some_and(|it| task.template_revision > it.revision);
+    // Without an earlier version, a task that starts slowly must not be stopped, unless its route asks for that.
+    let routes = service.filter(|it| state.is_current(it, task)).into_iter();
+    let routes = routes.flat_map(|it| it.spec.served_routes());
+    let has_earlier = is_on_trial || service.is_some_and(|it| state.stand_ins(it).next().is_some());
+    let mut awaited_routes = Vec::new();
+    let has_moved = |route: &&api::model::Route| {
+        service.is_some_and(|it| super::routes::moved_from(state, it, route).is_some())
+    };
+    for route in routes.filter(|it| has_earlier || it.health_path.is_some() || has_moved(it)) {
+        let trial = super::routes::trial(state, route, task);
+        awaited_routes.extend(trial.filter(|it| !awaited_routes.contains(it)));
+    }
+    Some(AssignedTask {
+        task: Some(task.into()),
+        template: Some((&**template).into()),
+        stack,
+        is_awaited,
+        has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
+        is_on_trial,
+        awaited_routes,
+        keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
+    })
+}
+
+/// Returns true if names and published ports lead to a task. A ready task on a node that is down stays only while its
+/// service has no other: the node may merely have lost its daemon.
+pub fn receives_traffic(state: &State, task: &Task) -> bool {
+    state.is_ready(task)
+        || (task.is_ready()
+            && !state
+                .tasks_of_service(task.service)
+                .any(|other| state.is_ready(other)))
+}
+
+/// Returns the secrets and configs of the task's files.
+pub fn payloads(state: &State, task: &Task) -> BTreeSet<PayloadId> {
+    #[cfg(feature = "sabotage")]
+    if api::sabotage::has(api::sabotage::Bug::SecretToWrongNode) {
+        return state.payloads().keys().copied().collect();
+    }
+    let references = state.template(task).into_iter().flat_map(|t| &t.payloads);
+    references.map(|reference| reference.payload).collect()
+}
+
+/// Returns a payload with its content, for a node that may have it.
+pub fn content(payload: &Payload) -> AssignedPayload {
+    AssignedPayload {
+        id: convert::id_bytes(payload.id.0),
+        data: Some((&payload.spec.data).into()),
+    }
+}
+
+pub fn network_view(network: &Network) -> NetworkView {
+    NetworkView {
+        id: convert::id_bytes(network.id.0),
+        name: network.spec.name.clone(),
+        vni: network.vni,
+        subnet: network.subnet.to_string(),
+        internal: network.spec.internal,
+        mtu: network.spec.mtu,
+        encrypted: network.spec.encrypted,
+        subnet6: network.ipv6_subnet().map(|subnet| subnet.to_string()),
+    }
+}
+
+/// Returns the task's endpoint on a network, if it has an address there.
+pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoint> {
+    if task.status.state.is_ended() {
+        return None;
+    }
+    let addr = task
+        .addresses
+        .iter()
+        .find(|held| held.network == network)?
+        .addr;
+    let node = state.nodes().get(&task.node?)?;
+    Some(Endpoint {
+        network: convert::id_bytes(network.0),
+        task: convert::id_bytes(task.id.0),
+        addr: addr.into(),
+        vtep: node.addr.into(),
+        service: convert::id_bytes(task.service.0),
+        service_name: task.service_name.to_string(),
+        slot: task.slot,
+        ready: receives_traffic(state, task) || says_goodbye(state, task),
+        was_ready: task.status.state == TaskState::Running,
+        starting: task.is_starting() && node.status.state != NodeState::Down,
+        names: Vec::new(),
+        hostname: hostname(state, task, node).unwrap_or_default(),
+    })
+}
+
+/// Returns the host name that a task's template gives it.
+fn hostname(state: &State, task: &Task, node: &Node) -> Option<String> {
+    let name = state.template(task)?.container.hostname.as_ref()?;
+    let values = TemplateValues {
+        service_id: &task.service.to_string(),
+        service_name: &task.service_name,
+        task_id: &task.id.to_string(),
+        task_name: &task.name(),
+        task_slot: task.slot,
+        node_id: &node.id.to_string(),
+        node_hostname: &node.description.hostname,
+        node_os: &node.description.os,
+        node_arch: &node.description.arch,
+    };
+    api::template::expand(name, &values).ok()
+}
+
+/// Returns the endpoint of a proxy or of a container that is no task, if it is on the network.
+pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Option<Endpoint> {
+    let mut guests = state.networks().get(&network)?.guests();
+    let container = guests.find(|container| container.id == id)?;
+    let node = state.nodes().get(&container.node)?;
+    Some(Endpoint {
+        network: convert::id_bytes(network.0),
+        task: convert::id_bytes(id.0),
+        addr: container.addr.into(),
+        vtep: node.addr.into(),
+        // Agents of earlier releases refuse an endpoint without a service.
+        service: convert::id_bytes(0),
+        service_name: container.names.first()?.clone(),
+        slot: 0,
+        ready: node.status.state != NodeState::Down,
+        starting: false,
+        was_ready: true,
+        names: container.names.clone(),
+        hostname: String::new(),
+    })
+}
+
+/// Returns the networks on which a node has its proxy, or containers that are no tasks.
+pub fn container_networks(state: &State, node: NodeId) -> BTreeSet<NetworkId> {
+    let networks = state.networks().values();
+    networks
+        .filter(|network| network.guests().any(|held| held.node == node))
+        .map(|network| network.id)
+        .collect()
+}
+
+/// Returns whether a task of a removed stack is still running. Until it has ended, the stack's other tasks can reach it,
+/// since no other task takes over.
+fn says_goodbye(state: &State, task: &Task) -> bool {
+    let service = || state.services().get(&task.service);
+    task.status.state == TaskState::Running
+        && task.desired == TaskState::Remove
+        && service().is_some_and(|service| state.removed_stack(service).is_some())
+}
+
+/// Returns the service's names on a network, if it is on it.
+pub fn service_view(service: &Service, network: NetworkId) -> Option<ServiceView> {
+    let attachment = service
+        .spec
+        .template
+        .networks
+        .iter()
+        .find(|on| on.network == network)?;
+    let mut names = vec![service.spec.name.clone()];
+    for alias in &attachment.aliases {
+        if !names.contains(alias) {
+            names.push(alias.clone());
+        }
+    }
+    Some(ServiceView {
+        network: convert::id_bytes(network.0),
+        service: convert::id_bytes(service.id.0),
+        names,
+        vip: service.vips.get(&network).map(|addr| u32::from(*addr)),
+        stack: match &service.spec.template.one_off {
+            Some(origin) => origin.stack.clone(),
+            None => service.spec.stack.clone(),
+        },
+    })
+}
+
+/// Returns all of a network, if it exists.
+pub fn table(state: &State, id: NetworkId) -> Option<NetworkTable> {
+    let network = state.networks().get(&id)?;
+    let holders = state
+        .addresses(id)
+        .into_iter()
+        .flat_map(|held| held.values());
+    let endpoints = holders.filter_map(|holder| match holder {
+        Holder::Task(task) => {
+            let endpoint = endpoint(state, id, state.tasks().get(task)?)?;
+            Some((*task, endpoint))
+        }
+        Holder::Container(container) => {
+            Some((*container, container_endpoint(state, id, *container)?))
+        }
+        Holder::Service(_) => None,
+    });
+    let services = state
+        .services()
+        .values()
+        .filter_map(|service| Some((service.id, service_view(service, id)?)));
+    Some(NetworkTable {
+        view: network_view(network),
+        endpoints: endpoints.collect(),
+        services: services.collect(),
+    })
+}

@@ -1,0 +1,43 @@
+//! The decisions of a manager, as functions of the state and the time. No async code, I/O, clock or randomness.
+//!
+//! A change takes one way: a module such as [`deploy`] or [`restore`] plans a transaction, and the crate `manager` proposes it.
+//! The simulator calls the same functions.
+
+pub mod backup;
+pub mod certificates;
+pub mod clone;
+pub mod data_path;
+pub mod deploy;
+pub mod dispatch;
+pub mod dns;
+pub mod encryption;
+pub mod findings;
+pub mod garbage_collection;
+pub mod guard;
+pub mod images;
+pub mod jobs;
+pub mod lookup;
+pub mod networks;
+pub mod one_off;
+pub mod open_ports;
+pub mod powers;
+pub mod proxies;
+pub mod refusal;
+pub mod repositories;
+pub mod restore;
+pub mod scheduling;
+pub mod services;
+pub mod shared_names;
+pub mod shortage;
+pub mod size_limit;
+pub mod sources;
+pub mod stacks;
+pub mod standbys;
+#[cfg(test)]
+mod testing;
+pub mod validate;
+pub mod volumes;
+
+// `manager` includes `testing` too, so that file calls this crate by its name.
+#[cfg(test)]
+extern crate self as planner;

@@ -1,0 +1,86 @@
+//! Refuses commits and rollbacks that exceed the limits of their Git link.
+
+use super::limits;
+use crate::refusal::Refusal;
+use api::message;
+use api::model::{Command, ServiceSpec, SourceRun, StackSource, StackSpec};
+use api::state::State;
+use std::collections::BTreeSet;
+
+pub fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
+    let missing = || {
+        Refusal::not_found(
+            message!("stack {stack:?} has no source"; "{command} lists those that have one" => stack_source(None)),
+        )
+    };
+    Ok(state.record(stack).ok_or_else(missing)?.content)
+}
+
+/// Returns the run that a deploy belongs to, if the source may deploy this stack.
+pub fn admit<'a>(
+    state: &'a State,
+    stack: &StackSpec,
+    number: u64,
+    with_options: &BTreeSet<String>,
+) -> Result<&'a SourceRun, Refusal> {
+    let source = find(state, &stack.name)?;
+    let run = source.running().filter(|run| run.number == number);
+    let run = run
+        .ok_or_else(|| Refusal::first(format!("run {number} of stack {} has ended", stack.name)))?;
+    limits::problems(state, stack, source, with_options)
+        .map_or(Ok(run), |text| Err(crate::refusal::denied(text)))
+}
+
+/// Refuses the configurations of a release if they need a permission that the stack's source no longer has.
+pub fn admit_release(
+    state: &State,
+    stack: &str,
+    number: u32,
+    specs: &[ServiceSpec],
+    with_options: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    limits::of_release(state, stack, number, specs, with_options)
+        .map_or(Ok(()), |text| Err(Refusal::first(text)))
+}
+
+/// Refuses a commit whose effects would need a warning, unless an administrator has allowed that commit.
+pub fn admit_effects(
+    state: &State,
+    stack: &str,
+    verdict: &crate::guard::Verdict,
+) -> Result<(), Refusal> {
+    let Some(command) = limits::allow_commit_command(stack, find(state, stack)?) else {
+        return Ok(());
+    };
+    let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
+    let foreign = "it affects a service of another stack";
+    let mut effects = Vec::from_iter(surprising.map(|it| {
+        if it.stack.as_deref() == Some(stack) {
+            &it.text
+        } else {
+            foreign
+        }
+    }));
+    effects.extend(
+        verdict
+            .exclusive
+            .iter()
+            .filter(|it| it.spec.stack.as_deref() != Some(stack))
+            .map(|_| foreign),
+    );
+    let Some(first) = effects.first() else {
+        return Ok(());
+    };
+    let more = match effects.len() {
+        1 => String::new(),
+        count => format!(
+            " (and {} more, which {} shows)",
+            count - 1,
+            Command::deploy_plan()
+        ),
+    };
+    Err(crate::refusal::denied(message!(
+        "a commit may not take data or its protection away, or admit more clients: {first}{more}.";
+        "Change the commit, or if that is intended run {command}" => command
+    )))
+}

@@ -1,0 +1,101 @@
+//! Backups of the cluster's state to a repository. The leader's own node adds project files and images, and saves them.
+
+use crate::backup::{self, Maker};
+use crate::jobs::spares;
+use crate::leader::Leader;
+use crate::leader::repositories::Session;
+use crate::statuses::propose_status;
+use api::model::{BackupNote, ContainerSpec, Repository, short_snapshot};
+use api::proto::{RepositoryReport, SaveStateInput, StateContent};
+use api::state::State;
+use api::text::printable;
+use bytes::Bytes;
+use planner::repositories::{cluster_of, series_suffix};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tonic::Status;
+use zeroize::Zeroizing;
+
+/// Bytes of the state in one message.
+const CHUNK: usize = 256 << 10;
+const DAY_MS: i64 = 86_400_000;
+
+/// Makes a backup, and removes all scheduled ones but the newest `keep`, unless that is 0.
+pub(crate) async fn save(
+    leader: &Leader,
+    repository: &Repository,
+    keep: u32,
+    show: impl FnMut(RepositoryReport),
+) -> Result<(BackupNote, RepositoryReport), Status> {
+    let mut session = Session::on(leader, repository, leader.local.id).await?;
+    let maker = Maker::read(&leader.local.handle, leader.local.id).await;
+    let maker = Arc::new(maker.map_err(|error| propose_status(error, false))?);
+    let file = seal(leader, &maker, &repository.secrets.passphrase).await?;
+    let first = SaveStateInput {
+        access: session.access.take(),
+        content: Some(content(&maker, keep)),
+        state: Bytes::new(),
+    };
+    let parts = (0..file.len()).step_by(CHUNK).map(|at| SaveStateInput {
+        state: file.slice(at..file.len().min(at + CHUNK)),
+        ..SaveStateInput::default()
+    });
+    let input = Vec::from_iter([first].into_iter().chain(parts));
+    let call = session.client.save_state(tokio_stream::iter(input)).await;
+    let report = session.follow(call, show).await?;
+    let saved = report.saved.clone().unwrap_or_default();
+    let snapshot = saved.snapshot.unwrap_or_default();
+    let note = BackupNote {
+        at: maker.at,
+        node: leader.local.id,
+        path: short_snapshot(&snapshot.id).to_owned(),
+        bytes: snapshot.bytes,
+        revision: maker.tables.revision,
+        repository: repository.name.clone(),
+        warning: printable(&saved.warnings.join("; ")),
+    };
+    Ok((note, report))
+}
+
+/// Returns the verified backup file.
+async fn seal(leader: &Leader, maker: &Arc<Maker>, passphrase: &str) -> Result<Bytes, Status> {
+    let failed = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
+    let _one_at_a_time = leader.backups.lock().await;
+    let (sealing, passphrase) = (maker.clone(), Zeroizing::new(passphrase.to_owned()));
+    let sealed = support::task::spawn_blocking(move || {
+        let file = sealing.seal(&passphrase)?;
+        Ok::<_, backup::MakeError>((backup::open(&file, &passphrase)?, file))
+    });
+    let sealed = sealed.await.map_err(|error| failed(&error))?;
+    let (opened, file) = sealed.map_err(|error| failed(&error))?;
+    let verified = maker.verify(opened, &leader.scratch).await;
+    verified.map_err(|error| failed(&error))?;
+    Ok(file.into())
+}
+
+fn content(maker: &Maker, keep: u32) -> StateContent {
+    let state = State::from_tables(maker.tables.clone());
+    let templates = || state.services().values().flat_map(|it| it.templates());
+    let digests = BTreeSet::from_iter(templates().flat_map(|it| it.project_digests()));
+    let images = spares::unpublished(templates())
+        .into_values()
+        .map(|container| {
+            (&ContainerSpec {
+                image: container.image.clone(),
+                pinned_image: container.pinned_image.clone(),
+                ..ContainerSpec::default()
+            })
+                .into()
+        });
+    let mut earlier = state.cluster().into_iter().flat_map(|it| &it.recovery.made);
+    StateContent {
+        cluster: cluster_of(&state),
+        at: maker.at.0,
+        digests: digests.into_iter().map(str::to_owned).collect(),
+        images: images.collect(),
+        keep,
+        series_suffix: series_suffix(&state),
+        // A prune reads the trees of all snapshots, so only the first backup of a day does it.
+        prune: (earlier.next_back()).is_some_and(|last| last.at.0 / DAY_MS != maker.at.0 / DAY_MS),
+    }
+}

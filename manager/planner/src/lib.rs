@@ -1,8 +1,9 @@
 //! The decisions of a manager, as functions of the state and the time. No async code, I/O, clock or randomness.
 //!
-//! A change takes one way: a module such as [`deploy`] or [`restore`] plans a transaction, and the crate `manager` proposes it.
-//! The simulator calls the same functions.
+//! A change takes one way: a module such as [`deploy`] or [`restore`] plans a transaction, [`admit`] checks it, and the crate
+//! `manager` proposes it. The simulator calls the same functions.
 
+pub mod admit;
 pub mod backup;
 pub mod certificates;
 pub mod clone;
@@ -10,6 +11,7 @@ pub mod data_path;
 pub mod deploy;
 pub mod dispatch;
 pub mod dns;
+pub mod drain;
 pub mod encryption;
 pub mod findings;
 pub mod garbage_collection;
@@ -29,7 +31,7 @@ pub mod scheduling;
 pub mod services;
 pub mod shared_names;
 pub mod shortage;
-pub mod size_limit;
+mod size_limit;
 pub mod sources;
 pub mod stacks;
 pub mod standbys;

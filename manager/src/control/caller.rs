@@ -7,14 +7,13 @@ use super::permission::Permission;
 use super::{Control, stack_view, worker_view};
 use crate::ReplyStream;
 use api::message;
-use api::model::{Account, Service};
-use api::state::{Op, State, Transaction};
+use api::model::Account;
+use api::state::State;
 use futures_util::future::BoxFuture;
 use http::Uri;
-use planner::refusal::{Refusal, denied};
+use planner::refusal::Refusal;
 use rpc::auth::{Origin, OriginKind, Principal, User, authorize, effect};
 use std::borrow::Cow;
-use std::sync::Arc;
 use tonic::{Request, Status};
 
 impl Control {
@@ -55,58 +54,6 @@ impl Control {
     /// Returns whether the caller may see an object of a stack, or with `None` an object that belongs to none.
     pub(crate) fn sees(&self, stack: Option<&str>) -> bool {
         self.principal.sees(stack)
-    }
-
-    /// Refuses a transaction that would run a job, if the caller may not run jobs.
-    pub(super) fn check_may_run(&self, state: &State, ops: &[Op]) -> Result<(), Refusal> {
-        let changed = ops.iter().filter_map(|op| match op {
-            Op::CreateService(new) => new.spec.job.then_some(new.id),
-            Op::UpdateService { id, spec, .. } => spec.job.then_some(*id),
-            _ => None,
-        });
-        let changed = Vec::from_iter(changed);
-        if changed.is_empty() || self.principal.may_call("RunJob") {
-            return Ok(());
-        }
-        let mut after = state.clone();
-        after.apply(
-            state.revision() + 1,
-            Transaction {
-                at: rpc::now(),
-                ops: ops.to_vec(),
-            },
-        )?;
-        let runs = |job: &&Arc<Service>| {
-            let (old, new) = (state.services().get(&job.id).map(|it| &it.spec), &job.spec);
-            let is_scaled = old.is_some_and(|it| it.mode != new.mode);
-            match (old, &new.schedule) {
-                // Its next run is due anyway, with any version.
-                (Some(old), Some(_)) => {
-                    let is_restarted = old.template != new.template
-                        && old.template.has_same_settings(&new.template);
-                    is_scaled || is_restarted
-                }
-                (None, Some(_)) => false,
-                (old, None) => {
-                    !job.is_skipped()
-                        && (is_scaled
-                            || old.is_none_or(|it| {
-                                it.template != new.template || !it.job || it.schedule.is_some()
-                            }))
-                }
-            }
-        };
-        match changed
-            .iter()
-            .filter_map(|id| after.services().get(id))
-            .find(runs)
-        {
-            Some(job) => Err(denied(format!(
-                "service {} is a job, and only an admin may run it again",
-                job.spec.name
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Returns whether the caller is limited to some stacks.

@@ -66,8 +66,8 @@ use api::model::{Message, NodeId, Timestamp};
 use api::proto::Candidates;
 use api::state::{Op, State};
 use api::{message, warning};
+use planner::admit::{Caller, admit};
 use planner::refusal::Refusal;
-use planner::{deploy, guard, open_ports, size_limit};
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
 use rpc::remarks::{self, InDoubt};
@@ -150,47 +150,26 @@ impl Control {
         let checked = |state: &State, now| {
             self.remarks().truncate(earlier);
             let mut change = build(state, now)?;
-            self.check_may_run(state, &change.ops)?;
-            self.judge(state, &mut change.ops, now)?;
-            size_limit::check(state, &change.ops)?;
-            planner::one_off::check_exclusive(state, &change.ops)?;
+            self.admit_change(state, &mut change.ops, now)?;
             Ok(change)
         };
         self.change_by(Some(&self.principal), checked).await
     }
 
-    /// Completes a transaction with the [`guard`], and tells the user its effects. Nobody reads what a commit is told, so that
-    /// is refused instead.
-    fn judge(&self, state: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<(), Refusal> {
-        if let Some((prepared, mut switch)) = deploy::postponed(state, ops, at)? {
-            self.check_may_run(&prepared, &switch)?;
-            self.judge(&prepared, &mut switch, at)?;
-            planner::one_off::check_exclusive(&prepared, &switch)?;
-        }
-        planner::clone::close::judge(state, ops, at)?;
-        // These texts name the services of other stacks.
-        match planner::shared_names::judge(state, ops, at) {
-            judged if !self.is_limited() => self.remarks().extend(judged?),
-            Ok(_) => {}
-            Err(_) => {
-                return Err(Refusal::first(message!(
-                    "this change needs a port or a volume that is in use now";
-                    "ask an administrator of the cluster"
-                )));
-            }
-        }
-        let overtaken = deploy::overtaken(state, ops);
-        ops.splice(..0, overtaken);
-        let verdict = guard::judge(state, ops, at)?;
-        if let Some(stack) = &self.commit_of {
-            planner::sources::admission::admit_effects(state, stack, &verdict)?;
-        }
-        self.remarks().extend(
-            verdict
-                .lines(|stack| self.sees(stack))
-                .into_iter()
-                .chain(open_ports::warnings(state, ops)),
-        );
+    /// Checks and completes a transaction with [`admit`], and keeps the remarks for the reply.
+    fn admit_change(
+        &self,
+        state: &State,
+        ops: &mut Vec<Op>,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        let caller = Caller {
+            stacks: &self.principal.stacks,
+            may_run_jobs: self.principal.may_call("RunJob"),
+            commit_of: self.commit_of.as_deref(),
+        };
+        let remarks = admit(state, ops, caller, now)?;
+        self.remarks().extend(remarks);
         Ok(())
     }
 

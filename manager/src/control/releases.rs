@@ -276,7 +276,7 @@ pub async fn rollback(
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);
         let (mut ops, mut answer) = planned.map_err(masked)?;
         if request.dry_run || !revival.is_empty() {
-            control.judge(state, &mut ops, at)?;
+            control.admit_change(state, &mut ops, at)?;
             (ops, answer.release) = (Vec::new(), None);
         }
         // A removed stack returns only if its rollback is possible, which is then planned again.

@@ -59,7 +59,7 @@ pub async fn deploy(
             let (mut ops, mut reply) =
                 deploy::dry_run(state, &pinned, request.show_values, now(), rand::random)?;
             ops.extend(planner::clone::adopt(state, &pinned)?);
-            control.judge(state, &mut ops, now())?;
+            control.admit_change(state, &mut ops, now())?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
         };

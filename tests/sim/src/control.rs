@@ -15,7 +15,7 @@ use api::model::{
     NodeDescription, NodeId, NodeSpec, NodeStatus, Role,
 };
 use api::state::{ErrorKind, Op, State, Transaction};
-use planner::guard::judge as guard;
+use planner::admit::{Caller, admit};
 use planner::services::scaling;
 use planner::stacks::removal;
 use std::net::Ipv4Addr;
@@ -321,7 +321,7 @@ pub(crate) fn guarded(
     mut ops: Vec<Op>,
     at: api::model::Timestamp,
 ) -> Option<Vec<Op>> {
-    guard(state, &mut ops, at).ok().map(|_| ops)
+    admit(state, &mut ops, Caller::ADMIN, at).ok().map(|_| ops)
 }
 
 /// Returns the changes that a call asks for. None if the call is refused.

@@ -42,6 +42,7 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         manager.prints_soon(STANDBYS, "[node3 ready]")?;
         third.prints_soon("docker image ls", "busybox")?;
         manager.prints("c volume ls", "old)")?;
+        manager.prints("c node drain --plan node3", "can no longer fail over")?;
 
         // Rounds send deltas, and write nothing to the log.
         manager.prints_soon("c stack history s", "succeeded")?;

@@ -223,6 +223,7 @@ async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
 async fn effects(client: &Client, row: &NodeRow, left: &[NodeId]) -> Result<Effects> {
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
+        is_dry_run: false,
     };
     let nodes = cluster::nodes(client).await?;
     let voters = nodes.iter().filter(|it| it.voter).count();

@@ -90,6 +90,7 @@ pub async fn check_removal(client: &Client, row: &NodeRow, force: bool) -> Resul
     check(row, &cluster::nodes(client).await?)?;
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
+        is_dry_run: false,
     };
     let plan = client.control().plan_drain(request).await?.into_inner();
     ensure!(

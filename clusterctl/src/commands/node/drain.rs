@@ -4,8 +4,7 @@ use crate::client::Client;
 use crate::commands::volume::relocate;
 use crate::commands::wait;
 use crate::exit::{self, Interrupted};
-use crate::output;
-use crate::screen;
+use crate::{output, screen};
 use anyhow::{Result, bail};
 use api::message;
 use api::model::Availability;
@@ -46,7 +45,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let (id, name) = (row.node.id.to_string(), &row.node.description.hostname);
     if args.plan {
-        let plan = plan(client, &id).await?;
+        let request = PlanDrainRequest {
+            node: id,
+            is_dry_run: true,
+        };
+        let plan = client.control().plan_drain(request).await?.into_inner();
         let stops = [plan.waits, plan.stops].concat();
         return match stops.is_empty() {
             true => output::line("Other nodes can run all tasks."),
@@ -83,6 +86,7 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
         .control()
         .plan_drain(PlanDrainRequest {
             node: node.to_owned(),
+            is_dry_run: false,
         })
         .await?
         .into_inner())

@@ -132,6 +132,7 @@ async fn release(session: &Session, action: &Action) -> Result<Question, Status>
 async fn drain(session: &Session, action: &Action) -> Result<Question, Status> {
     let request = PlanDrainRequest {
         node: action.name.clone(),
+        is_dry_run: false,
     };
     let plan = session.read().plan_drain(request).await?.into_inner();
     let body = html! {

@@ -3,12 +3,15 @@
 use super::agenda::History;
 use super::failure::{Cause, Failure, Outcome};
 use super::{Due, Next, Rules};
+use crate::admit::{Caller, admit};
+use crate::deploy;
+use crate::refusal::Refusal;
 use crate::repositories::series_suffix;
-use crate::{deploy, guard, one_off};
+use crate::sources::admission::admit_release;
 use api::message;
 use api::model::{
     FailureCause, RELEASES_KEPT, Release, ReleaseData, ReleaseResult, Route, Service, ServiceStage,
-    Timestamp, release_text,
+    StackSource, Timestamp, release_text,
 };
 use api::proto::{PortTrial, VolumeSnapshot};
 use api::state::{Op, State};
@@ -31,19 +34,7 @@ impl Switch {
         else {
             return Vec::new();
         };
-        let planned = deploy::switch(state, release, now, ids).and_then(|mut ops| {
-            crate::shared_names::judge(state, &ops, now)?;
-            crate::sources::admission::admit_release(
-                state,
-                &release.stack,
-                release.number,
-                &release.services,
-                &BTreeSet::new(),
-            )?;
-            guard::judge(state, &mut ops, now)?;
-            one_off::check_exclusive(state, &ops).map(|()| ops)
-        });
-        planned.unwrap_or_else(|refusal| {
+        admitted_switch(state, release, now, ids).unwrap_or_else(|refusal| {
             let setback = Setback {
                 culprit: "",
                 reason: &refusal.text,
@@ -306,4 +297,36 @@ pub fn series(state: &State, release: &Release, volume: &str, now: Timestamp) ->
         format!("+releases{kind}{stack}{}", series_suffix(state)),
         kept,
     )
+}
+
+/// Plans the switch and checks it again, because the cluster may have changed while the release prepared.
+fn admitted_switch(
+    state: &State,
+    release: &Release,
+    now: Timestamp,
+    ids: impl FnMut() -> u128,
+) -> Result<Vec<Op>, Refusal> {
+    let mut ops = deploy::switch(state, release, now, ids)?;
+    // The request has checked the options of volumes, which only the nodes have.
+    admit_release(
+        state,
+        &release.stack,
+        release.number,
+        &release.services,
+        &BTreeSet::new(),
+    )?;
+    let caller = Caller {
+        commit_of: is_git_deploy(state, release).then_some(&release.stack),
+        ..Caller::ADMIN
+    };
+    // The request has printed the remarks, and `ops` records each surprising effect as a finding.
+    admit(state, &mut ops, caller, now)?;
+    Ok(ops)
+}
+
+/// Returns true if the release belongs to the Git deploy that is in progress.
+fn is_git_deploy(state: &State, release: &Release) -> bool {
+    let link = state.record::<StackSource>(&release.stack);
+    let run = link.and_then(|link| link.content.running());
+    !release.commit.is_empty() && run.is_some_and(|run| run.commit == release.commit)
 }

@@ -2,14 +2,14 @@
 
 use crate::control::{Change, Control};
 use api::message;
-use api::model::{CopyState, MoveStep, is_folder};
+use api::model::{CopyState, MoveStep};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::State;
-use planner::lookup;
 use planner::lookup::data_node;
 use planner::lookup::volume as find;
 use planner::refusal::Refusal;
 use planner::volumes::moves::{begin, left_behind};
+use planner::{drain, lookup};
 use scheduler::volumes::{moves, observe, put};
 use tonic::Status;
 
@@ -109,57 +109,10 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus,
 }
 
 pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<DrainPlan, Status> {
-    let plan = |state: &State| {
-        let node = lookup::node(state, &request.node)?;
-        let observed = observe(state);
-        let mut plan = DrainPlan {
-            waits: scheduler::kept_by_drain(state, &node),
-            others: node.description.bin.clone(),
-            ..DrainPlan::default()
-        };
-        for it in scheduler::stopped_by_drain(state, &node) {
-            let line = format!("{} will stop: {}", it.task, it.reason);
-            if it.has_folder {
-                plan.immovable.push(line.clone());
-            }
-            plan.stops.push(line);
-        }
-        let staying = state
-            .tasks_of_node(node.id)
-            .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
-        let staying = staying.map(|task| left_behind(task));
-        for line in staying.chain(
-            planner::volumes::notes::repositories_on(state, node.id).map(|it| it.to_string()),
-        ) {
-            plan.immovable.push(line.clone());
-            plan.stops.push(line);
-        }
-        for volume in observed
-            .volumes
-            .values()
-            .filter(|volume| !is_folder(&volume.name))
-        {
-            if let Some(copy) = volume
-                .copy_on(node.id)
-                .filter(|copy| matches!(copy.state, CopyState::Present | CopyState::Forgotten))
-            {
-                // The volume of a removed stack would hold the next deploy to this node.
-                let is_dormant = observed.demand.services(&volume.name).is_empty()
-                    && volume.slots_on(node.id).next().is_some();
-                let has_slots = observed
-                    .demand
-                    .users(volume, copy)
-                    .iter()
-                    .any(|service| service.spec.mode.replicas().is_some());
-                let list = if is_dormant || has_slots {
-                    &mut plan.volumes
-                } else {
-                    &mut plan.others
-                };
-                list.push(volume.name.clone());
-            }
-        }
-        Ok::<_, Refusal>(plan)
-    };
-    Ok(control.read(plan).await??)
+    let state = control.read(State::clone).await?;
+    let node = lookup::node(&state, &request.node)?;
+    if request.is_dry_run {
+        control.admit_change(&state, &mut drain::ops(&node), rpc::now())?;
+    }
+    Ok(rpc::blocking(|| drain::plan(&state, &node)))
 }

@@ -16,8 +16,8 @@ use api::model::{
 use api::proto::{ExecStart, RestoreVolumeRequest, VolumePlace};
 use api::state::{Op, State};
 use api::wire::Marked;
-use planner::deploy::{Author, Rollback, plan, postponed, rollback, single};
-use planner::guard::judge as guard;
+use planner::admit::{Caller, admit};
+use planner::deploy::{Author, Rollback, plan, rollback, single};
 use planner::one_off::create as one_off_job;
 use planner::refusal::Refusal;
 use planner::restore::restore_plan::begin as begin_restore;
@@ -213,11 +213,8 @@ impl User {
     fn change(&mut self, planned: Planned) -> Checked<bool> {
         let judged = planned.and_then(|(mut ops, notes)| {
             let (state, now) = (&self.cluster.state, self.cluster.now);
-            let verdict = match postponed(state, &ops, now)? {
-                Some((prepared, mut switch)) => guard(&prepared, &mut switch, now)?,
-                None => guard(state, &mut ops, now)?,
-            };
-            Ok((ops, [verdict.lines(|_| true).wire_text(), notes].concat()))
+            let remarks = admit(state, &mut ops, Caller::ADMIN, now)?;
+            Ok((ops, [remarks.wire_text(), notes].concat()))
         });
         let is_accepted = judged.is_ok();
         let (ops, lines) = judged.unwrap_or_else(|it| (Vec::new(), vec![format!("Refused: {it}")]));

@@ -9,8 +9,8 @@ use crate::edits::{Checked, fault};
 use api::model::{RELEASES_KEPT, ReleaseResult};
 use api::proto::DeployStackReply;
 use api::state::Op;
-use planner::deploy::{Author, Rollback, plan, postponed, rollback};
-use planner::guard::judge as guard;
+use planner::admit::{Caller, admit};
+use planner::deploy::{Author, Rollback, plan, rollback};
 use planner::refusal::Refusal;
 
 /// A release that has worked.
@@ -162,10 +162,7 @@ impl User {
             }
         };
         Ok(planned.and_then(|(mut ops, reply)| {
-            if let Some((prepared, mut switch)) = postponed(state, &ops, now)? {
-                guard(&prepared, &mut switch, now)?;
-            }
-            guard(state, &mut ops, now).map(|_| (ops, reply))
+            admit(state, &mut ops, Caller::ADMIN, now).map(|_| (ops, reply))
         }))
     }
 

@@ -244,6 +244,7 @@ async fn confirm(
         sources.retain(|(_, volume)| !row.node.description.shares.contains(volume));
         let request = PlanDrainRequest {
             node: former.id.clone(),
+            is_dry_run: false,
         };
         others = client
             .control()

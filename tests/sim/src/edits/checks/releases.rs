@@ -9,8 +9,8 @@ use crate::edits::{Checked, Counts, fault};
 use api::model::{ServiceSpec, StackSpec};
 use api::state::Op;
 use api::wire::Marked;
+use planner::admit::{Caller, admit};
 use planner::deploy::{Author, plan};
-use planner::guard::judge as guard;
 use std::collections::BTreeMap;
 
 /// Checks that the services which a bad release lacks still run, unless the release needs their place.
@@ -167,12 +167,13 @@ pub fn repetition_changes_nothing(
     let (state, now, mut random) = (&cluster.state, cluster.now, cluster.random.clone());
     let planned = plan(state, spec, &Author::default(), now, || random.id());
     let (mut ops, reply) = planned.or_else(|refusal| fault(CHECK, refusal.text))?;
-    let verdict = guard(state, &mut ops, now).or_else(|refusal| fault(CHECK, refusal.text))?;
+    let remarks =
+        admit(state, &mut ops, Caller::ADMIN, now).or_else(|refusal| fault(CHECK, refusal.text))?;
     let changes = [
         reply.created,
         reply.updated,
         reply.removed,
-        verdict.lines(|_| true).wire_text(),
+        remarks.wire_text(),
     ]
     .concat();
     // The release notes which notices were printed.

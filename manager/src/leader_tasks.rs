@@ -8,7 +8,8 @@ use crate::leader::Leader;
 use crate::raft_rpc::hand_over;
 use crate::{jobs, node_notifier, role_reconciler, scheduling_loop};
 use api::model::NodeId;
-use planner::jobs::{backups, moves, releases, restores, route_watch, standbys};
+use planner::jobs::{backups, moves, restores, route_watch, standbys};
+use planner::release;
 use raft_store::{Handle, Leadership};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -99,7 +100,7 @@ async fn lead(control: Control, dispatch: Dispatch, stop: CancellationToken) {
             stop.clone()
         ),
         stop.run_until_cancelled(run_all(&control)),
-        stop.run_until_cancelled(jobs::run::<planner::jobs::releases::Switch>(&control)),
+        stop.run_until_cancelled(jobs::run::<release::Switch>(&control)),
         stop.run_until_cancelled(jobs::run::<planner::clone::job::Job>(&control)),
         stop.run_until_cancelled(one_off::collect(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),
@@ -138,7 +139,7 @@ pub(crate) async fn run_all(leader: &Leader) {
         jobs::run::<restores::Job>(leader),
         jobs::run::<backups::Job>(leader),
         jobs::run::<archives::Job>(leader),
-        jobs::run::<releases::Job>(leader),
+        jobs::run::<release::Job>(leader),
         jobs::run::<route_watch::Job>(leader),
         jobs::run::<early_images::Job>(leader),
         jobs::run::<checks::Job>(leader),

@@ -180,19 +180,6 @@ impl Release {
         format!("{}/{:010}", self.stack, self.number)
     }
 
-    /// Returns the release with a result other than a failure.
-    #[must_use]
-    pub fn with_result(&self, result: ReleaseResult) -> Self {
-        Self {
-            result,
-            reason: Message::default(),
-            cause: FailureCause::None,
-            culprit: String::new(),
-            troubled_at: None,
-            ..self.clone()
-        }
-    }
-
     /// Returns true once the stack's services have had its configurations.
     #[must_use]
     pub fn is_applied(&self) -> bool {

@@ -61,7 +61,7 @@ pub fn admit(
     clone::close::judge(state, ops, now)?;
     remarks.extend(check_shared_names(state, ops, caller, now)?);
 
-    let ended_releases = deploy::overtaken(state, ops);
+    let ended_releases = deploy::overtaken(state, ops, now);
     ops.splice(..0, ended_releases);
 
     let verdict = guard::judge(state, ops, now)?;

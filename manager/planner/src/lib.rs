@@ -25,6 +25,7 @@ pub mod open_ports;
 pub mod powers;
 pub mod proxies;
 pub mod refusal;
+pub mod release;
 pub mod repositories;
 pub mod restore;
 pub mod scheduling;

@@ -1,4 +1,4 @@
-//! Releases of stacks: list, compare, roll back, and the switch of one that has prepared.
+//! Releases of stacks: list, compare and roll back.
 
 use super::{Change, Control, actor, images, sources};
 use crate::jobs::Work;
@@ -14,7 +14,6 @@ use api::{message, warning};
 use planner::deploy::{Author, Rollback};
 use planner::jobs::agenda::History;
 use planner::jobs::failure::Outcome;
-use planner::jobs::releases::Switch;
 use planner::refusal::Refusal;
 use planner::{deploy, lookup};
 use rpc::messages::refusal;
@@ -24,18 +23,6 @@ use tonic::{Code, Status};
 
 /// Longest time for which the reply to a client before 0.5.0 waits for the switch.
 const SWITCH_BOUND: Duration = Duration::from_secs(3_600);
-
-impl Work for Switch {
-    fn matters(event: &Event, is_used: bool) -> bool {
-        planner::jobs::releases::Job::matters(event, is_used)
-    }
-
-    async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
-        Ok(leader
-            .commit(|state, now| self.ops(state, now, rand::random))
-            .await?)
-    }
-}
 
 /// Holds the reply to a client before 0.5.0 until the services have their new configurations. It would take the old tasks for the result.
 pub(super) async fn await_switch(

@@ -1,6 +1,6 @@
 //! The phases in which a rollback returns its volumes: it downloads all, stops what can reach them, and switches them together.
 
-use super::failed;
+use super::{Event, Fault};
 use crate::orchestrate::shut_down;
 use crate::view::is_live;
 use crate::volumes::{observe, put, restores};
@@ -106,65 +106,87 @@ pub(crate) fn wait_message(state: &State, service: &Service) -> Option<Message> 
     is_held.then(|| Reason::AwaitsData.with(format!(" restore of {}", volumes())))
 }
 
-/// Returns a release before its switch after its next transition, if one is due, and the changes that go with it.
-pub(super) fn advance(state: &State, release: &Release) -> (Option<Release>, Vec<Op>) {
-    let none = (None, Vec::new());
-    if !release.returns_data() {
-        return none;
+/// Returns the volumes of a rollback that don't have their earlier data yet.
+fn unrestored(release: &Release) -> impl Iterator<Item = &ReleaseData> {
+    release.data.iter().filter(|data| data.restored.is_none())
+}
+
+fn open_restores<'a>(state: &'a State, release: &Release) -> Vec<&'a VolumeRestore> {
+    unrestored(release)
+        .filter_map(|data| restore_of(state, data))
+        .collect()
+}
+
+fn is_any_switching(restores: &[&VolumeRestore]) -> bool {
+    restores
+        .iter()
+        .any(|restore| matches!(restore.step, RestoreStep::Stopping | RestoreStep::Switching))
+}
+
+/// Returns the event that follows from the restores of a rollback with data.
+pub(super) fn event(state: &State, release: &Release) -> Option<Event> {
+    if !release.returns_data() || unrestored(release).next().is_none() {
+        return None;
     }
-    let open = release.data.iter().filter(|it| it.restored.is_none());
-    let open = Vec::from_iter(open.map(|it| (it.volume.as_str(), restore_of(state, it))));
-    let is_at = |steps: &[RestoreStep]| {
-        (open.iter()).any(|(_, it)| it.is_some_and(|it| steps.contains(&it.step)))
-    };
-    if is_at(&[RestoreStep::Done]) {
-        let mut next = release.clone();
-        for data in &mut next.data {
-            let done = restore_of(state, data).filter(|it| it.step == RestoreStep::Done);
-            data.restored = done
-                .map(|it| it.message.to_string())
-                .or(data.restored.take());
-        }
-        return (Some(next), Vec::new());
+    let restores = open_restores(state, release);
+    if restores
+        .iter()
+        .any(|restore| restore.step == RestoreStep::Done)
+    {
+        return Some(Event::DataRestored(with_results(state, release)));
     }
     // A failure counts only once it is known which volumes have their old data.
-    if open.is_empty() || is_at(&[RestoreStep::Stopping, RestoreStep::Switching]) {
-        return none;
+    if is_any_switching(&restores) {
+        return None;
     }
-    let is_stopping = release.phase == ReleasePhase::Restoring;
-    let failure = open.iter().find_map(|(name, restore)| {
-        let why = match restore {
-            None => "another restore has taken its place".into(),
-            Some(it) if it.step == RestoreStep::Undone => it.message.clone(),
-            Some(it) if it.is_filled && is_down(state, it.to) => "its node is down".into(),
-            Some(_) => return None,
-        };
-        Some((
-            name,
-            Message::after(why, format_args!("{name} can't be restored: ")),
-        ))
-    });
-    if let Some((name, reason)) = failure {
-        let failed = failed(release, FailureCause::Restore, name, reason);
-        return (
-            Some(Release {
-                is_final: true,
-                ..failed
-            }),
-            Vec::new(),
-        );
+    if let Some(fault) = unrestored(release).find_map(|data| fault(state, data)) {
+        return Some(Event::RestoreFailed(fault));
     }
-    let restores = Vec::from_iter(open.iter().filter_map(|(_, it)| *it));
-    if is_stopping {
-        return (None, stop(state, release, &restores));
+    let is_prepared = release.phase == ReleasePhase::Preparing
+        && super::steps::next(release).is_none()
+        && restores.iter().all(|restore| restore.is_filled);
+    is_prepared.then_some(Event::DataDownloaded)
+}
+
+/// Returns the data of a rollback with the result of each restore that is done.
+fn with_results(state: &State, release: &Release) -> Vec<ReleaseData> {
+    let mut volumes = release.data.clone();
+    for data in &mut volumes {
+        if let Some(restore) = restore_of(state, data)
+            && restore.step == RestoreStep::Done
+        {
+            data.restored = Some(restore.message.to_string());
+        }
     }
-    let is_prepared =
-        super::steps::next(release).is_none() && restores.iter().all(|it| it.is_filled);
-    let next = is_prepared.then(|| Release {
-        phase: ReleasePhase::Restoring,
-        ..release.clone()
-    });
-    (next, Vec::new())
+    volumes
+}
+
+fn fault(state: &State, data: &ReleaseData) -> Option<Fault> {
+    let cause: Message = match restore_of(state, data) {
+        None => "another restore has taken its place".into(),
+        Some(restore) if restore.step == RestoreStep::Undone => restore.message.clone(),
+        Some(restore) if restore.is_filled && is_down(state, restore.to) => {
+            "its node is down".into()
+        }
+        Some(_) => return None,
+    };
+    let name = &data.volume;
+    Some(Fault::new(
+        name,
+        cause.after(format_args!("{name} can't be restored: ")),
+    ))
+}
+
+/// Returns the next changes to the tasks and volumes of a release in the phase `restoring`.
+pub(super) fn next_ops(state: &State, release: &Release) -> Vec<Op> {
+    let restores = open_restores(state, release);
+    if release.phase != ReleasePhase::Restoring
+        || restores.is_empty()
+        || is_any_switching(&restores)
+    {
+        return Vec::new();
+    }
+    stop(state, release, &restores)
 }
 
 fn is_down(state: &State, node: api::model::NodeId) -> bool {

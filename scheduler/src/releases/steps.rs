@@ -1,13 +1,7 @@
-//! The steps of a release that need work by the leader, and their results.
+//! The steps of a release that need work by the leader.
 
-use api::model::{
-    FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Route,
-    Service, ServiceSpec, Task, Timestamp,
-};
+use api::model::{Release, ReleasePhase, Route, Service, ServiceSpec, Task};
 use api::state::State;
-
-/// Time for which a task that runs already may refuse the port of a changed route.
-const ROUTE_PATIENCE_MS: u64 = 5_000;
 
 /// Work for a release. A step can be repeated, so a new leader begins it again.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,51 +76,5 @@ pub fn activity(release: &Release) -> String {
         (Some(Step::Switch), _) => String::new(),
         (None, ReleasePhase::Preparing) => format!("downloading the data of {}", volumes()),
         (None, _) => format!("stopping the services, and switching {}", volumes()),
-    }
-}
-
-/// A failed attempt of a step before the switch.
-pub struct Setback<'a> {
-    /// Service or volume.
-    pub culprit: &'a str,
-    pub reason: &'a Message,
-    /// A further attempt would fail, too.
-    pub is_lasting: bool,
-}
-
-/// Returns a release after a failed attempt of a step before its switch.
-#[must_use]
-pub fn after_failure(
-    release: &Release,
-    step: &Step,
-    setback: &Setback<'_>,
-    now: Timestamp,
-) -> Release {
-    let (cause, patience_ms) = match step {
-        // The site may be down, so a rollback goes on without its restore point.
-        Step::Save(at) if release.saves_data => {
-            let mut next = release.clone();
-            next.data[*at].failure = api::model::release_text(setback.reason).to_string();
-            return next;
-        }
-        Step::Save(_) => (FailureCause::Backup, RELEASE_PATIENCE_MS),
-        Step::Fetch(_) => (FailureCause::Image, RELEASE_PATIENCE_MS),
-        Step::TryRoutes => (FailureCause::Route, ROUTE_PATIENCE_MS),
-        Step::Switch => (FailureCause::Conflict, 0),
-    };
-    let failed = super::failed(release, cause, setback.culprit, setback.reason);
-    let since = release.troubled_at.unwrap_or(now).min(now);
-    if setback.is_lasting
-        || release.result == ReleaseResult::Failed
-        || now.since_ms(since) >= patience_ms
-    {
-        // The image may still be pushed or loaded.
-        let is_final = cause != FailureCause::Image;
-        return Release { is_final, ..failed };
-    }
-    Release {
-        result: ReleaseResult::Deploying,
-        troubled_at: Some(since),
-        ..failed
     }
 }

@@ -10,8 +10,7 @@ use api::model::{
 };
 use api::state::{Op, State};
 use planner::deploy::{Author, Rollback, plan, rollback};
-use planner::jobs::releases;
-use planner::jobs::releases::Switch;
+use planner::release::{Job, Report, Switch};
 use scheduler::releases::steps::{self, Step};
 use std::collections::BTreeMap;
 
@@ -58,7 +57,11 @@ pub fn prepare(state: &State, random: &mut Random, at: Timestamp) -> Option<Vec<
     let (release, step) = steps::due(state).next()?;
     Some(match step {
         Step::Switch => Switch(release.record_name()).ops(state, at, || random.id()),
-        step => releases::Job(release.record_name(), step).fetched(state),
+        step => Job {
+            release: release.record_name(),
+            step,
+        }
+        .complete(state, &Report::Fetched, at),
     })
 }
 

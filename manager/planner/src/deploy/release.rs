@@ -8,7 +8,8 @@ use api::model::{
 };
 use api::state::{Op, State};
 use api::{message, warning};
-use scheduler::releases::{closed, is_switching_data, restore_point, works};
+use scheduler::releases::{Event, closed, is_switching_data, restore_point, transition, works};
+use std::collections::BTreeSet;
 
 /// Maximum number of notices that a release remembers.
 const NOTICES_MAX: usize = 500;
@@ -63,18 +64,9 @@ impl Plan {
             )));
         }
         if data.is_empty() && !self.is_release(before, newest) {
-            // The same file lets a failed release try again.
-            let again = newest.map(|it| match it.result {
-                ReleaseResult::Failed => Release {
-                    is_final: false,
-                    untried: changed_routes(before, it),
-                    ..it.with_result(ReleaseResult::Deploying)
-                },
-                _ => it.clone(),
-            });
-            let again = again.map(|it| Release { notices, ..it });
-            let again = again.filter(|it| Some(it) != newest);
-            self.ops.extend(again.map(|it| put(before, it)));
+            if let Some(newest) = newest {
+                self.repeat(before, newest, notices);
+            }
             return Ok(());
         }
         let earlier = self.earlier_records(before, stack);
@@ -107,6 +99,19 @@ impl Plan {
         Ok(())
     }
 
+    /// Updates the newest release after a deploy that changes nothing. That lets a failed release try again.
+    fn repeat(&mut self, before: &State, newest: &Release, notices: BTreeSet<u64>) {
+        let mut next = newest.clone();
+        next.notices = notices;
+        if newest.result == ReleaseResult::Failed {
+            let untried = changed_routes(before, newest);
+            next = transition(&next, Event::Retried { untried }, self.at);
+        }
+        if next != *newest {
+            self.ops.push(put(before, next));
+        }
+    }
+
     /// Returns true if the plan needs a release of its own.
     fn is_release(&self, before: &State, newest: Option<&Release>) -> bool {
         let reply = &self.reply;
@@ -124,9 +129,10 @@ impl Plan {
     /// Returns the end of a release that is still preparing, and a release for changes by other commands.
     pub(super) fn earlier_records(&self, before: &State, stack: &str) -> Vec<Release> {
         let newest = before.releases(stack).next().map(|it| it.content);
-        let given_up = newest.filter(|it| !it.is_applied()).map(|it| Release {
-            is_final: true,
-            ..closed(before, it, self.at).unwrap_or_else(|| it.clone())
+        let preparing = newest.filter(|release| !release.is_applied());
+        let given_up = preparing.map(|release| {
+            let closed = closed(before, release, self.at);
+            transition(closed.as_ref().unwrap_or(release), Event::GivenUp, self.at)
         });
         let last = before.applied_releases(stack).next();
         let found = Release {
@@ -180,13 +186,9 @@ impl Plan {
         if let Some(last) = last.and_then(|last| closed(before, last, self.at)) {
             self.push_first(put(before, last));
         }
-        let mut release = Release {
-            phase: ReleasePhase::Switching,
-            services: specs(&self.state, &stack, &self.leaving),
-            leaving: std::mem::take(&mut self.leaving),
-            file: None,
-            ..release
-        };
+        let mut release = transition(&release, Event::Switched, self.at);
+        release.services = specs(&self.state, &stack, &self.leaving);
+        release.leaving = std::mem::take(&mut self.leaving);
         release.untried = changed_routes(&self.state, &release);
         // A rollback keeps a number of replicas that was set by hand, but that is no part of a release.
         let mut earlier = before.releases(&stack).map(|it| it.content);
@@ -196,7 +198,7 @@ impl Plan {
             spec.mode = own.map_or(spec.mode, |it| it.mode);
         }
         if works(&self.state, &release, self.at) {
-            (release.result, release.phase) = (ReleaseResult::Succeeded, ReleasePhase::Watching);
+            release = transition(&release, Event::Worked, self.at);
             for gone in std::mem::take(&mut release.leaving) {
                 self.push(Op::RemoveService(gone.service));
             }

@@ -10,7 +10,7 @@ use api::model::{
 };
 use api::state::{Op, State, Transaction};
 use scheduler::releases::steps::routes_to_try;
-use scheduler::releases::{reaching_data, restore_point};
+use scheduler::releases::{Event, reaching_data, restore_point, transition};
 use scheduler::volumes::{self, observe, restores};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub fn switch(
         plan.finish_routes(state, stack.services.keys());
     }
     let mut plan = plan.result()?;
-    plan.apply(state, release.with_result(ReleaseResult::Deploying));
+    plan.apply(state, release.clone());
     plan.result().map(|plan| plan.ops)
 }
 
@@ -75,34 +75,46 @@ pub fn postponed(
 /// Returns the end of each release that is still preparing while another command changes its stack. Its switch would undo that
 /// change. Scaling and restarts only end one that has failed, because a deploy sets the number of replicas in any case.
 #[must_use]
-pub fn overtaken(state: &State, ops: &[Op]) -> Vec<Op> {
-    let is_release = |op: &Op| matches!(op, Op::PutRecord(it) if Release::of(&it.body).is_some());
-    let ended = |op: &Op| {
-        let (old, new) = match op {
-            Op::UpdateService { id, spec, .. } => (&state.services().get(id)?.spec, Some(spec)),
-            Op::RemoveService(id) => (&state.services().get(id)?.spec, None),
-            _ => return None,
-        };
-        let release = state.releases(old.stack.as_deref()?).next()?.content;
-        let is_slight = new.is_some_and(|new| {
-            let mut same = (**new).clone();
-            (same.mode, same.template.force) = (old.mode, old.template.force);
-            same == *old
-        });
-        let ended = match release.result {
-            _ if release.phase != ReleasePhase::Preparing || !release.is_open() => return None,
-            _ if old.template.one_off.is_some() => return None,
-            ReleaseResult::Failed => release.clone(),
-            _ if is_slight => return None,
-            _ => release.with_result(ReleaseResult::Replaced),
-        };
-        let is_final = true;
-        Some((&release.stack, put(state, Release { is_final, ..ended })))
-    };
-    match ops.iter().any(is_release) {
-        true => Vec::new(),
-        false => Vec::from_iter(BTreeMap::from_iter(ops.iter().filter_map(ended)).into_values()),
+pub fn overtaken(state: &State, ops: &[Op], now: Timestamp) -> Vec<Op> {
+    // A new release ends its predecessor itself.
+    if ops
+        .iter()
+        .any(|op| matches!(op, Op::PutRecord(record) if Release::of(&record.body).is_some()))
+    {
+        return Vec::new();
     }
+    let mut by_stack = BTreeMap::new();
+    for release in ops.iter().filter_map(|op| overtaken_by(state, op)) {
+        by_stack.insert(
+            &release.stack,
+            put(state, transition(release, Event::GivenUp, now)),
+        );
+    }
+    by_stack.into_values().collect()
+}
+
+fn overtaken_by<'a>(state: &'a State, op: &Op) -> Option<&'a Release> {
+    let (Op::UpdateService { id, .. } | Op::RemoveService(id)) = op else {
+        return None;
+    };
+    let old = &state.services().get(id)?.spec;
+    let release = state.releases(old.stack.as_deref()?).next()?.content;
+    if release.phase != ReleasePhase::Preparing
+        || !release.is_open()
+        || old.template.one_off.is_some()
+    {
+        return None;
+    }
+    let is_slight =
+        matches!(op, Op::UpdateService { spec, .. } if only_scales_or_restarts(old, spec));
+    (release.result == ReleaseResult::Failed || !is_slight).then_some(release)
+}
+
+fn only_scales_or_restarts(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut rest = new.clone();
+    rest.mode = old.mode;
+    rest.template.force = old.template.force;
+    rest == *old
 }
 
 /// Returns some configurations as a stack, with the volumes and policies that a release gives it.

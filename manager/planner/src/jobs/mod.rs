@@ -4,7 +4,6 @@ pub mod agenda;
 pub mod backups;
 pub mod failure;
 pub mod moves;
-pub mod releases;
 pub mod restores;
 pub mod route_watch;
 pub mod standbys;

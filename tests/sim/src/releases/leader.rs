@@ -9,8 +9,8 @@ use api::proto::{ClosedPort, PortTrial, SnapshotPart, VolumeSnapshot};
 use api::state::Op;
 use planner::jobs::agenda::{Agenda, Task};
 use planner::jobs::failure::{Cause, Failure};
-use planner::jobs::releases::Switch;
-use planner::jobs::{Rules, releases, restores};
+use planner::jobs::{Rules, restores};
+use planner::release::{self, Report, Switch, restore_point, routes};
 use scheduler::releases::steps::Step;
 use scheduler::volumes::restores::volumes_of;
 
@@ -28,7 +28,7 @@ type Run = (Task, Timestamp);
 /// The work in progress, which only the leader's memory has.
 #[derive(Default)]
 pub struct Jobs {
-    steps: Agenda<releases::Job, Run>,
+    steps: Agenda<release::Job, Run>,
     switches: Agenda<Switch, Run>,
     restores: Agenda<restores::Job, Run>,
 }
@@ -93,40 +93,44 @@ impl World {
             .ok_or(failure)
     }
 
-    fn take_step(&mut self, job: &releases::Job, since: Timestamp) -> Progress {
+    fn take_step(&mut self, job: &release::Job, since: Timestamp) -> Progress {
         let (state, now) = (&self.cluster.state.clone(), self.now());
-        let release = state.record::<Release>(&job.0)?;
+        let release = state.record::<Release>(&job.release)?;
         // All nodes lose their sessions together.
         let is_reached = self.reach(*state.nodes().keys().next()?);
-        let done = match &job.1 {
+        let done = match &job.step {
             Step::Switch => return None,
             Step::TryRoutes => {
-                let routes = job.routes(state, now).into_iter();
-                let tried = routes.map(|(service, route)| {
-                    (service, route, self.trial(release.content, service, route))
-                });
-                let tried = Vec::from_iter(tried);
-                let awaits_tasks = tried.is_empty() && release.content.is_applied();
-                return (!awaits_tasks).then(|| (job.tried(state, &tried, now), Ok(())));
+                if routes::awaits_tasks(state, release.content, now) {
+                    return None;
+                }
+                let mut checks = routes::due(state, release.content, now);
+                for check in &mut checks {
+                    check.port = self.trial(release.content, check.service, check.route);
+                }
+                Ok(job.complete(state, &Report::Tried(checks), now))
             }
             _ if !self.is_due(since.plus_ms(STEP_MS)) => return None,
             Step::Fetch(name) => {
                 let image = &release.content.service(name)?.template.container.image;
                 match self.has_image(name, version_in(image)) {
-                    true => is_reached.map(|()| job.fetched(state)),
+                    true => is_reached.map(|()| job.complete(state, &Report::Fetched, now)),
                     false => Err(Failure::new(Cause::Other, "no such image")),
                 }
             }
             Step::Save(at) => is_reached.and(self.reach_repository()).map(|()| {
                 let volume = &release.content.data[*at].volume;
                 let series =
-                    releases::series(state, release.content, volume, release.meta.created_at);
-                job.saved(state, &self.save(volume, series))
+                    restore_point::series(state, release.content, volume, release.meta.created_at);
+                job.complete(state, &Report::Saved(self.save(volume, series)), now)
             }),
         };
         Some(match done {
             Ok(ops) => (ops, Ok(())),
-            Err(failure) => (job.fail(state, &failure, now), Err(failure)),
+            Err(failure) => (
+                job.complete(state, &Report::Failed(failure.clone()), now),
+                Err(failure),
+            ),
         })
     }
 

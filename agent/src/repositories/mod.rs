@@ -239,7 +239,7 @@ impl Repositories for RepositoryService {
 
     async fn fill(&self, request: Request<FillRequest>) -> Reply<Reports> {
         Ok(self.reported(|worker, reporter| async move {
-            let limit = if request.get_ref().clone_id.is_empty() {
+            let limit = if request.get_ref().for_clone().is_none() {
                 &worker.restores
             } else {
                 &worker.clones

@@ -8,7 +8,7 @@ use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::instant::{InstantError, Options, Source};
 use crate::volumes::{RestoredCopy, Volumes};
-use api::model::{CLONE_LABEL, Labels, Retained, short_snapshot};
+use api::model::{CLONE_LABEL, Labels, RestoreSource, Retained, short_snapshot};
 use api::proto::{FillRequest, SwitchRequest};
 use api::{convert, proto};
 use repository::{Restore, Restored};
@@ -50,13 +50,17 @@ pub(super) async fn fill(
 ) -> Result<(), Status> {
     let _work = node.volumes.begin_background_work();
     let own_labels = Labels::from_iter(
-        (!request.clone_id.is_empty()).then(|| (CLONE_LABEL.into(), request.clone_id.clone())),
+        request
+            .for_clone()
+            .map(|id| (CLONE_LABEL.into(), id.into())),
     );
-    if request.snapshot.is_empty() && !own_labels.is_empty() {
-        return copy_present(node, &request, &own_labels, reporter).await;
-    }
-    let link = (!request.snapshot.is_empty()).then(|| Link::new(node, request.access));
-    let link = link.transpose()?.map(Arc::new);
+    let link = match request.kind() {
+        RestoreSource::Live => return copy_present(node, &request, &own_labels, reporter).await,
+        RestoreSource::SetAside => None,
+        RestoreSource::Snapshot | RestoreSource::PointInTime | RestoreSource::Dump => {
+            Some(Arc::new(Link::new(node, request.access)?))
+        }
+    };
     for wanted in &request.copies {
         let copy = read(wanted)?;
         wait_for_list(&node.volumes, |list| list.restores.contains(&copy.id)).await?;

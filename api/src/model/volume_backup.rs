@@ -69,7 +69,7 @@ pub struct FailedBackup {
     pub message: Message,
 }
 
-/// Restore of a volume from a snapshot.
+/// Restore of a volume. [`Self::kind`] and [`Self::owner`] interpret its flags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
 pub struct VolumeRestore {
     /// Equal for the volumes that are restored together.

@@ -4,7 +4,9 @@ use crate::refusal::Refusal;
 use crate::repositories::{check_release, cluster_of, find, holder, series_suffix};
 use api::convert::id_bytes;
 use api::message;
-use api::model::{BackupOptions, Descent, Message, NodeId, Release, Repository, data_title};
+use api::model::{
+    BackupOptions, Descent, Message, NodeId, Release, Repository, RestoreSource, data_title,
+};
 use api::proto::{ArchivedPart, SaveRequest, SnapshotPart};
 use api::state::State;
 use scheduler::volumes::backups::{Parts, Run};
@@ -113,7 +115,7 @@ impl Backup {
                 series,
                 archived,
                 restore_points: points
-                    .filter(|point| point.replays)
+                    .filter(|point| point.kind() == RestoreSource::PointInTime)
                     .map(Into::into)
                     .collect(),
                 parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {

@@ -1,19 +1,17 @@
 //! Releases of stacks: list, compare and roll back.
 
 use super::{Change, Control, actor, images, sources};
-use crate::jobs::Work;
-use crate::leader::Leader;
-use api::model::{LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, short_snapshot};
+use api::model::{
+    LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, RestoreSource, short_snapshot,
+};
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
     ListReleasesRequest, ReleaseImage, ReleaseRow, ReportRoutesRequest, RollbackStackRequest,
 };
-use api::state::{Event, State, Stored};
+use api::state::{State, Stored};
 use api::wire::Marked;
 use api::{message, warning};
 use planner::deploy::{Author, Rollback};
-use planner::jobs::agenda::History;
-use planner::jobs::failure::Outcome;
 use planner::refusal::Refusal;
 use planner::{deploy, lookup};
 use rpc::messages::refusal;
@@ -135,12 +133,12 @@ fn data_note(release: &Release, data: &ReleaseData) -> Option<Message> {
         };
         return Some(warning!("the {kind} goes on although {}", data.failure));
     }
-    let source = match data.replays {
-        true => format!(
+    let source = match data.kind() {
+        RestoreSource::PointInTime => format!(
             "its archive, as of {}",
             api::text::format_timestamp(data.taken_at.0)
         ),
-        false => format!("snapshot {snapshot}"),
+        _ => format!("snapshot {snapshot}"),
     };
     let line = format!("Restored {name} from {source}. {}", data.restored.as_ref()?);
     Some(line.trim_end().into())

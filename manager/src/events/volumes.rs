@@ -1,7 +1,8 @@
 //! Events of backups, restores, moves, standby copies and promotions. A round that succeeds like the one before has none. Pure.
 
 use api::model::{
-    ClusterVolume, CopyState, Failover, MoveStep, RestoreStep, instant_text, short_snapshot,
+    ClusterVolume, CopyState, Failover, MoveStep, RestoreSource, RestoreStep, instant_text,
+    short_snapshot,
 };
 use api::proto::ClusterEvent;
 
@@ -61,14 +62,15 @@ pub(super) fn describe(
     if let Some(last) = &new.last_restore
         && (old.last_restore.as_ref()).is_none_or(|it| (it.id, it.step) != (last.id, last.step))
     {
-        let source = match short_snapshot(&last.snapshot) {
-            "" => format!("from {}", last.source),
-            _ if last.replays => format!(
+        let source = match last.kind() {
+            RestoreSource::SetAside | RestoreSource::Live => format!("from {}", last.source),
+            RestoreSource::PointInTime => format!(
                 "from its archive, as of {}",
                 instant_text(last.taken_at, new.meta.updated_at)
             ),
-            id => format!(
-                "from snapshot {id} of {}",
+            RestoreSource::Snapshot | RestoreSource::Dump => format!(
+                "from snapshot {} of {}",
+                short_snapshot(&last.snapshot),
                 instant_text(last.taken_at, new.meta.updated_at)
             ),
         };

@@ -6,7 +6,8 @@ use crate::leader::repositories::{Session, client};
 use crate::leader::{Leader, failed_on};
 use api::convert::id_bytes;
 use api::model::{
-    CopyId, LEVEL_0_5, Node, RestoreStep, StackClone, VolumeRestore, data_title, is_folder,
+    CopyId, LEVEL_0_5, Node, RestoreSource, RestoreStep, StackClone, VolumeRestore, data_title,
+    is_folder,
 };
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, State, Stored};
@@ -72,7 +73,7 @@ fn read(state: &State, id: CopyId, step: RestoreStep) -> Option<Restore> {
         name: volume.name.clone(),
         source: restore.source.clone(),
         id: id_bytes(restore.copy.0),
-        until: restore.replays.then_some(restore.taken_at.0),
+        until: (restore.kind() == RestoreSource::PointInTime).then_some(restore.taken_at.0),
     });
     let (_, first) = all().next().filter(|(_, it)| it.step == step)?;
     Some((first.clone(), copies.collect()))
@@ -90,13 +91,15 @@ fn clone_of<'a>(state: &'a State, restore: &VolumeRestore) -> Option<Stored<'a, 
 }
 
 async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
-    let (id, replays) = (restore.id, copies.iter().any(|copy| copy.until.is_some()));
-    let mut session = match restore.snapshot.is_empty() {
-        true => Session::without_repository(leader, restore.to)?,
-        false => {
-            let repository = leader.local.handle.read(|it| find(it, &restore.repository));
-            Session::on(leader, &*repository?, restore.to).await?
-        }
+    let id = restore.id;
+    let mut session = if restore.kind().is_in_repository() {
+        let repository = leader
+            .local
+            .handle
+            .read(|state| find(state, &restore.repository))?;
+        Session::on(leader, &repository, restore.to).await?
+    } else {
+        Session::without_repository(leader, restore.to)?
     };
     let state = leader.read_own(State::clone);
     let clone = clone_of(&state, &restore);
@@ -108,7 +111,9 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
         .filter_map(|options| options.max_pause_ms)
         .max();
     let mut loader = None;
-    if let Some(only) = copies.first().filter(|_| restore.loads) {
+    if restore.kind() == RestoreSource::Dump
+        && let Some(only) = copies.first()
+    {
         if session.node.description.level < LEVEL_0_5 {
             return Err(Failure::new(
                 Cause::Refused,
@@ -140,6 +145,7 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
         snapshot: restore.snapshot.clone(),
         copies,
     };
+    let source = request.kind();
     let call = session.client.fill(request).await;
     let show = |report: RepositoryReport| {
         leader.restores.update(id, |progress| {
@@ -151,7 +157,7 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
     };
     let filled = session.follow(call, show).await;
     // The restore may have found a gap in an archive that still grows.
-    if filled.is_err() && replays {
+    if filled.is_err() && source == RestoreSource::PointInTime {
         super::archives::refresh(leader, "").await;
     }
     let filled = filled.map_err(Failure::from);
@@ -162,7 +168,7 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
             .err()
             .filter(|failure| failure.cause == Cause::Refused),
     ) {
-        let verb = if restore.snapshot.is_empty() {
+        let verb = if source == RestoreSource::Live {
             "copied"
         } else {
             "restored"

@@ -5,8 +5,8 @@ use crate::orchestrate::shut_down;
 use crate::view::is_live;
 use crate::volumes::{observe, put, restores};
 use api::model::{
-    CloneStep, FailureCause, Message, NetworkMode, NodeState, Reason, Release, ReleaseData,
-    ReleasePhase, ReleaseResult, RestoreStep, Service, StackClone, Task, VolumeRestore,
+    CloneStep, Message, NetworkMode, NodeState, Reason, Release, ReleaseData, ReleasePhase,
+    ReleaseResult, RestoreOwner, RestoreStep, Service, StackClone, Task, VolumeRestore,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -78,7 +78,10 @@ pub fn is_switching_data(state: &State, release: &Release) -> bool {
 pub(crate) fn is_abandoned(state: &State, restore: &VolumeRestore) -> bool {
     let needs =
         |it: &Release| it.is_open() && it.data.iter().any(|it| it.restore == Some(restore.id));
-    !restore.stack.is_empty() && !newest(state, &restore.stack).is_some_and(needs)
+    match restore.owner() {
+        RestoreOwner::Itself => false,
+        RestoreOwner::Rollback(stack) => !newest(state, stack).is_some_and(needs),
+    }
 }
 
 /// Returns true while the service belongs to a copy that is still getting its data.

@@ -6,8 +6,8 @@
 use crate::volumes::backups::current_copies;
 use crate::volumes::{SlotRef, observe, policies};
 use api::model::{
-    Command, Message, Release, ReleaseData, ReleaseResult, Service, ServiceId, Timestamp,
-    short_snapshot,
+    Command, Message, Release, ReleaseData, ReleaseResult, RestoreOwner, RestoreSource, Service,
+    ServiceId, Timestamp, short_snapshot,
 };
 use api::state::State;
 use api::text::shell_word;
@@ -108,7 +108,11 @@ pub fn replaced(state: &State, target: &Release) -> Option<String> {
     // A user who has restored a volume since has chosen its data.
     let is_chosen = |data: &&ReleaseData| {
         let volume = state.volumes().get(data.volume.as_str());
-        volume.is_some_and(|it| it.last_restore.iter().any(|it| it.stack.is_empty()))
+        volume.is_some_and(|it| {
+            it.last_restore
+                .iter()
+                .any(|restore| restore.owner() == RestoreOwner::Itself)
+        })
     };
     let places = (rollback.data.iter().filter(|it| !is_chosen(it)))
         .filter_map(|it| Some(format!("{}: {}", it.volume, it.restored.as_ref()?)));
@@ -168,7 +172,7 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
                 "roll back without --data, and choose a snapshot: {command}" => volume_snapshots(Some(&name))
             ));
         }
-        if backup.is_dump
+        if backup.kind() == RestoreSource::Dump
             && crate::volumes::rehearsals::load_options(state, &backup.volume).is_none()
         {
             return Err(dump_cure(state, target, backup));
@@ -253,7 +257,9 @@ pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<Me
             .filter(|it| it.restores.is_none());
         let mut all = deploys.flat_map(|it| it.restore_point().map(|data| (it.number, data)));
         let (number, newest) = all.find(|it| {
-            it.1.volume == own.volume && !it.1.replays && it.1.taken_at > own.taken_at
+            it.1.volume == own.volume
+                && it.1.kind() != RestoreSource::PointInTime
+                && it.1.taken_at > own.taken_at
         })?;
         Some(warning!(
             "{} has a newer backup from before release {number}, snapshot {}. If no release has changed its format until then, roll \

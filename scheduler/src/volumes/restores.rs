@@ -11,10 +11,10 @@
 use super::moves::tasks_with;
 use super::{Observed, put};
 use crate::view::is_live;
-use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Line, Message, Node, NodeId, NodeState, RestoreStep, Service,
-    Task, TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore, is_folder,
+    ClusterVolume, CopyId, CopyState, Line, Message, Node, NodeId, NodeState, Reason, RestoreOwner,
+    RestoreStep, Service, Task, TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore,
+    is_folder,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -96,7 +96,7 @@ pub fn enter(
 pub fn filled(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
     let mut changed = enter(observed, id, RestoreStep::Stopping, "");
     let restores = changed.iter_mut().filter_map(|it| it.last_restore.as_mut());
-    for restore in restores.filter(|it| !it.stack.is_empty()) {
+    for restore in restores.filter(|restore| restore.owner() != RestoreOwner::Itself) {
         (restore.step, restore.is_filled) = (RestoreStep::Filling, true);
     }
     changed
@@ -131,53 +131,52 @@ pub fn finish(
 ) -> Vec<ClusterVolume> {
     let volumes = volumes_of(observed.volumes.values(), id);
     let switching = volumes.filter(|(_, restore)| restore.step == RestoreStep::Switching);
-    let finished = switching.map(|(old, restore)| {
-        let mut volume = old.clone();
-        volume.note_restored(restore);
-        // These concern the replaced data.
-        for last in volume.backups.iter_mut().filter_map(|it| it.last.as_mut()) {
-            last.warning.clear();
-        }
-        if let Some(from) = restore.from.filter(|from| *from != node.id) {
-            match is_folder(&volume.name) {
-                true => volume.set_state(from, CopyState::Forgotten),
-                false => volume.supersede(from),
+    let finished =
+        switching.map(|(old, restore)| {
+            let mut volume = old.clone();
+            volume.note_restored(restore);
+            // These concern the replaced data.
+            for last in volume.backups.iter_mut().filter_map(|it| it.last.as_mut()) {
+                last.warning.clear();
             }
-            volume.supersede_standbys();
-            volume.reassign(from, Some(node.id));
-        }
-        volume.supersede_held_standbys(node.id, restore.copy);
-        if !volume.is_stale(node.id) {
-            volume.replace_data(restore.copy);
-        }
-        volume.copies.retain(|copy| copy.node != node.id);
-        volume.copies.push(VolumeCopy {
-            id: (!is_folder(&volume.name)).then_some(restore.copy),
-            node: node.id,
-            hostname: node.description.hostname.clone(),
-            state: CopyState::Present,
-            used_at: now,
-        });
-        if let Some(place) = observed.place {
-            // A snapshot of another volume is no backup of this one.
-            let origin =
-                (!restore.snapshot.is_empty() && restore.source == volume.name).then(|| {
-                    VolumeBackup {
+            if let Some(from) = restore.from.filter(|from| *from != node.id) {
+                match is_folder(&volume.name) {
+                    true => volume.set_state(from, CopyState::Forgotten),
+                    false => volume.supersede(from),
+                }
+                volume.supersede_standbys();
+                volume.reassign(from, Some(node.id));
+            }
+            volume.supersede_held_standbys(node.id, restore.copy);
+            if !volume.is_stale(node.id) {
+                volume.replace_data(restore.copy);
+            }
+            volume.copies.retain(|copy| copy.node != node.id);
+            volume.copies.push(VolumeCopy {
+                id: (!is_folder(&volume.name)).then_some(restore.copy),
+                node: node.id,
+                hostname: node.description.hostname.clone(),
+                state: CopyState::Present,
+                used_at: now,
+            });
+            if let Some(place) = observed.place {
+                // A snapshot of another volume is no backup of this one.
+                let origin = (restore.kind().is_in_repository() && restore.source == volume.name)
+                    .then(|| VolumeBackup {
                         at: restore.taken_at,
                         repository: restore.repository.clone(),
                         snapshot: restore.snapshot.clone(),
                         ..VolumeBackup::default()
-                    }
-                });
-            volume.set_line(node.id, Line::continued(restore.copy, place, origin));
-        }
-        volume.last_restore = Some(VolumeRestore {
-            step: RestoreStep::Done,
-            message: kept(old, restore).into(),
-            ..restore.clone()
+                    });
+                volume.set_line(node.id, Line::continued(restore.copy, place, origin));
+            }
+            volume.last_restore = Some(VolumeRestore {
+                step: RestoreStep::Done,
+                message: kept(old, restore).into(),
+                ..restore.clone()
+            });
+            volume
         });
-        volume
-    });
     finished.collect()
 }
 

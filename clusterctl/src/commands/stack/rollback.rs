@@ -9,7 +9,7 @@ use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
 use crate::{screen, terminal, time};
 use anyhow::{Result, ensure};
-use api::model::{LEVEL, LEVEL_0_5, Message, short_snapshot};
+use api::model::{LEVEL, LEVEL_0_5, Message, RestoreSource, short_snapshot};
 use api::proto::{DeployStackReply, RollbackStackRequest};
 
 /// Return the services, jobs and routes of a stack to an earlier release
@@ -130,9 +130,11 @@ fn describe_data(planned: &DeployStackReply, has_time: bool) {
     for data in &planned.data {
         let ago = time::ago(data.taken_at, jiff::Timestamp::now());
         let only = if has_time { "only " } else { "" };
-        let target = match data.replays {
-            true => format!("to {} ({ago})", time::format_timestamp(data.taken_at)),
-            false => format!(
+        let target = match data.kind() {
+            RestoreSource::PointInTime => {
+                format!("to {} ({ago})", time::format_timestamp(data.taken_at))
+            }
+            _ => format!(
                 "{only}to its backup of {ago} (snapshot {})",
                 short_snapshot(&data.snapshot)
             ),
@@ -142,7 +144,11 @@ fn describe_data(planned: &DeployStackReply, has_time: bool) {
             data.volume
         ));
     }
-    if planned.data.iter().any(|data| data.replays) {
+    if planned
+        .data
+        .iter()
+        .any(|data| data.kind() == RestoreSource::PointInTime)
+    {
         screen::print(
             "A database's settings files, such as pg_hba.conf, return to its last backup before that time.",
         );

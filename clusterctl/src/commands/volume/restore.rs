@@ -3,14 +3,13 @@
 use crate::client::Client;
 use crate::commands::repository::reports;
 use crate::commands::wait;
-use crate::follow;
 use crate::output::{self, Format, FormatArg};
-use crate::time;
+use crate::{follow, time};
 use anyhow::{Context, Result, bail};
 use api::message;
 use api::model::{
-    Command, LATEST, LEVEL_0_5, Message, bin_origin, kept_origin, short_snapshot, split_slot,
-    unnamed_slot,
+    Command, LATEST, LEVEL_0_5, Message, RestoreSource, bin_origin, kept_origin, short_snapshot,
+    split_slot, unnamed_slot,
 };
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
@@ -169,24 +168,28 @@ pub fn outcome(status: &RestoreStatus) -> String {
         _ => "Restoring",
     };
     let others = output::join(status.volumes.iter().filter(|name| **name != state.source));
-    let (volumes, rest) = match state.replays && status.volumes.len() > 1 {
-        true => (
-            &state.source,
-            format!(
-                ", and {others} from snapshot {}",
-                short_snapshot(&state.snapshot)
+    let (volumes, rest) =
+        match state.kind() == RestoreSource::PointInTime && status.volumes.len() > 1 {
+            true => (
+                &state.source,
+                format!(
+                    ", and {others} from snapshot {}",
+                    short_snapshot(&state.snapshot)
+                ),
             ),
-        ),
-        false => (&volumes, String::new()),
-    };
+            false => (&volumes, String::new()),
+        };
     format!(
         "{verb} {volumes} on node {} from {} {} ({}){rest}.",
         status.node,
-        match short_snapshot(&state.snapshot) {
-            "" if bin_origin(&state.source).is_some() => "the data that was removed at".to_owned(),
-            "" => "the data that was set aside at".to_owned(),
-            _ if state.replays => "its archive, as of".to_owned(),
-            id => format!("snapshot {id} of"),
+        match state.kind() {
+            RestoreSource::SetAside if bin_origin(&state.source).is_some() =>
+                "the data that was removed at".to_owned(),
+            RestoreSource::SetAside => "the data that was set aside at".to_owned(),
+            RestoreSource::Live => format!("the data of {} at", state.source),
+            RestoreSource::PointInTime => "its archive, as of".to_owned(),
+            RestoreSource::Snapshot | RestoreSource::Dump =>
+                format!("snapshot {} of", short_snapshot(&state.snapshot)),
         },
         time::format_timestamp(state.taken_at),
         time::ago(state.taken_at, jiff::Timestamp::now())
@@ -270,7 +273,12 @@ fn activity(status: &RestoreStatus) -> RepositoryReport {
     let activity = match step(status) {
         _ if !status.trouble.is_empty() => format!("waiting: {}", status.trouble),
         RestoreStep::Filling if !progress.activity.is_empty() => return progress,
-        RestoreStep::Filling if status.state.iter().any(|state| !state.snapshot.is_empty()) => {
+        RestoreStep::Filling
+            if status
+                .state
+                .iter()
+                .any(|state| state.kind().is_in_repository()) =>
+        {
             "opening the repository".into()
         }
         RestoreStep::Stopping if !status.services.is_empty() => {

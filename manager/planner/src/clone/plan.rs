@@ -7,7 +7,8 @@ use crate::refusal::{OLD_MANAGER, Refusal};
 use api::message;
 use api::model::{
     ClonedVolume, ClusterVolume, CopyId, LEVEL_0_5, Message, NodeId, NodeState, Release,
-    ReleaseData, RestoreStep, StackClone, StackService, StackSpec, Timestamp, VolumeRestore,
+    ReleaseData, RestoreData, RestoreOwner, RestoreStep, StackClone, StackService, StackSpec,
+    Timestamp, VolumeRestore,
 };
 use api::state::{Op, State};
 use scheduler::volumes::{observe, put};
@@ -15,8 +16,7 @@ use std::collections::BTreeMap;
 
 /// Source of one volume's files.
 pub struct Origin {
-    /// Without a snapshot, the node copies its present files.
-    pub data: ReleaseData,
+    pub data: RestoreData,
     pub node: NodeId,
 }
 
@@ -190,24 +190,13 @@ impl Draft {
         for volume in &mut clone.volumes {
             let origin = origins
                 .iter()
-                .find(|origin| origin.data.volume == volume.source);
-            let last_restore = origin.map(|Origin { data, node }| VolumeRestore {
-                id: *groups
-                    .entry((node, &data.snapshot))
-                    .or_insert_with(|| CopyId(ids())),
-                copy: *volume.copy.insert(CopyId(ids())),
-                repository: data.repository.clone(),
-                snapshot: data.snapshot.clone(),
-                taken_at: data.taken_at,
-                source: data.volume.clone(),
-                from: None,
-                to: *node,
-                step: RestoreStep::Filling,
-                message: Message::default(),
-                stack: String::new(),
-                is_filled: false,
-                replays: data.replays,
-                loads: data.is_dump,
+                .find(|origin| origin.data.name == volume.source);
+            let last_restore = origin.map(|Origin { data, node }| {
+                let id = *groups
+                    .entry((node, data.snapshot()))
+                    .or_insert_with(|| CopyId(ids()));
+                let copy = *volume.copy.insert(CopyId(ids()));
+                data.begin(id, copy, *node, RestoreOwner::Itself)
             });
             if last_restore.is_some() {
                 let meta = state

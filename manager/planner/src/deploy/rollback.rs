@@ -7,9 +7,9 @@ use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, warnings};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::{lookup, volumes};
 use api::model::{
-    LEVEL_0_5, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult, Route,
-    ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus, is_folder,
-    short_snapshot,
+    LEVEL_0_5, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult,
+    RestoreSource, Route, ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus,
+    is_folder, short_snapshot,
 };
 use api::proto::{DeployStackReply, SettingChange, StackChange, stack_change::Action};
 use api::state::{Op, State};
@@ -160,9 +160,9 @@ fn data_changes(restored: &[ReleaseData], kept: &[String]) -> Vec<StackChange> {
         let data = SettingChange {
             setting: "data".into(),
             old: Some("present".into()),
-            new: Some(match it.replays {
-                true => format!("as of {at:.0}"),
-                false => format!("snapshot {} of {at:.0}", short_snapshot(&it.snapshot)),
+            new: Some(match it.kind() {
+                RestoreSource::PointInTime => format!("as of {at:.0}"),
+                _ => format!("snapshot {} of {at:.0}", short_snapshot(&it.snapshot)),
             }),
         };
         volume(&it.volume, Action::Changed, vec![data])

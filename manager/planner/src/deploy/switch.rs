@@ -3,10 +3,10 @@
 use super::Plan;
 use super::release::put;
 use crate::refusal::Refusal;
-use crate::restore::restore_plan::for_rollback;
+use crate::restore;
 use api::model::{
-    RecordContent, Release, ReleasePhase, ReleaseResult, Service, ServiceId, ServiceSpec,
-    StackService, StackSpec, Timestamp,
+    RecordContent, Release, ReleasePhase, ReleaseResult, RestoreOwner, Service, ServiceId,
+    ServiceSpec, StackService, StackSpec, Timestamp,
 };
 use api::state::{Op, State, Transaction};
 use scheduler::releases::steps::routes_to_try;
@@ -269,7 +269,7 @@ impl Plan {
         let running = observed.volumes.values().filter_map(|it| it.restoring());
         let earlier = BTreeSet::from_iter(
             running
-                .filter(|it| it.stack == release.stack)
+                .filter(|restore| restore.owner() == RestoreOwner::Rollback(&release.stack))
                 .map(|it| it.id),
         );
         for volume in earlier
@@ -278,7 +278,7 @@ impl Plan {
         {
             cleared.push(volumes::put(volume));
         }
-        let started = for_rollback(&cleared.state, release, ids)?;
+        let started = restore::rollback::begin(&cleared.state, release, ids)?;
         for mut volume in started {
             volume.meta = before
                 .volumes()

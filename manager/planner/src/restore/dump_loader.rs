@@ -3,8 +3,8 @@
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
-    HostEntry, Mount, MountSource, ProjectKind, ServiceId, ServiceSpec, StackClone, Task, TaskId,
-    TaskState, VolumeRestore, data_title,
+    HostEntry, Mount, MountSource, ProjectKind, RestoreOwner, ServiceId, ServiceSpec, StackClone,
+    Task, TaskId, TaskState, VolumeRestore, data_title,
 };
 use api::proto::DumpLoader;
 use api::state::{State, Stored};
@@ -24,7 +24,11 @@ pub fn describe<'a>(
     let options = load_options(state, &restore.source).ok_or_else(|| {
         Refusal::first(message!("the backup of {title} is a dump"; "add load to its x-backup"))
     })?;
-    let found = match (clone, state.releases(&restore.stack).next()) {
+    let rollback = match restore.owner() {
+        RestoreOwner::Itself => None,
+        RestoreOwner::Rollback(stack) => state.releases(stack).next(),
+    };
+    let found = match (clone, rollback) {
         (Some(clone), _) => writer(
             state
                 .services_of_stack(clone.name)

@@ -1,74 +1,129 @@
 //! Chooses the base backups from which databases return to a time.
 
+use super::target::Target;
+use super::{backup, snapshots};
 use crate::refusal::Refusal;
-use crate::repositories::cluster_of;
-use api::model::{RestoreWindow, data_title, nearest_times, short_snapshot};
-use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
+use crate::repositories::{cluster_of, generation};
+use api::model::{
+    RestoreData, RestoreSource, RestoreWindow, data_title, nearest_times, short_snapshot,
+};
+use api::proto::VolumeSnapshot;
 use api::state::State;
 use api::text::format_timestamp;
 use api::{advice, message};
+use scheduler::volumes::rehearsals::load_options;
+use scheduler::volumes::{archives, observe};
 use std::collections::BTreeMap;
 
+/// Returns true if the WAL archive leads from a base backup to a time.
 pub fn reaches(base: &VolumeSnapshot, name: &str, at: i64) -> bool {
     base.log(name)
         .is_some_and(|log| (base.frozen_at()..=log.until).contains(&at))
 }
 
-/// Returns the last base of each archive that has a time. `all` are the volume's snapshots, the oldest first.
-pub fn bases(
+/// A volume's data of some time.
+pub struct Found {
+    pub data: RestoreData,
+    /// Size of the backup; 0 if unknown.
+    pub bytes: u64,
+}
+
+/// Returns a volume's data of a time: that second of a database, or else the last snapshot before it. `snapshots` are those of
+/// the volume, the oldest first.
+///
+/// # Errors
+/// If the volume has `point_in_time`, but its archive lacks that time.
+pub fn data_at(
     state: &State,
-    request: &RestoreVolumeRequest,
+    name: &str,
+    mut snapshots: Vec<VolumeSnapshot>,
+    at: i64,
+) -> Result<Option<Found>, Refusal> {
+    snapshots.retain(|snapshot| generation(state, snapshot).is_some());
+    if archives::policy(state, name).is_some()
+        || snapshots.iter().any(|base| reaches(base, name, at))
+    {
+        let bases = bases(state, name, None, &snapshots, at)?;
+        let observed = observe(state);
+        let base = backup::best(&Target::new(state, &observed, name), &bases)?;
+        return Ok(found_in(base.snapshot, name, Some(at)));
+    }
+    let can_load = load_options(state, name).is_some();
+    Ok(snapshots
+        .iter()
+        // Lists show whole seconds.
+        .filter(|snapshot| snapshot.at / 1_000 <= at / 1_000)
+        .filter_map(|snapshot| found_in(snapshot, name, None))
+        .rfind(|found| can_load || found.data.source != RestoreSource::Dump))
+}
+
+fn found_in(snapshot: &VolumeSnapshot, name: &str, until: Option<i64>) -> Option<Found> {
+    Some(Found {
+        data: RestoreData::of_snapshot(snapshot, name, until),
+        bytes: snapshots::part(snapshot, name)?.bytes.unwrap_or(0),
+    })
+}
+
+/// Returns the last base backup of each archive that has a time. `all` are the volume's snapshots, the oldest first.
+pub(super) fn bases(
+    state: &State,
+    name: &str,
+    named_id: Option<&str>,
     all: &[VolumeSnapshot],
     at: i64,
 ) -> Result<Vec<VolumeSnapshot>, Refusal> {
-    let (name, cluster) = (&request.name, cluster_of(state));
-    let (title, time) = (data_title(name), format_timestamp(at));
-    let named = Some(&request.snapshot).filter(|id| !matches!(id.as_str(), "" | "latest"));
     // Another cluster may have a volume of the same name.
+    let cluster = cluster_of(state);
     let has_own = all.iter().any(|snapshot| snapshot.cluster == cluster);
-    let is_meant = |snapshot: &VolumeSnapshot| {
-        named.map_or(!has_own || snapshot.cluster == cluster, |id| {
-            snapshot.id.starts_with(id)
-        })
-    };
-    let bases = all.iter().filter(|snapshot| snapshot.log(name).is_some());
-    let (meant, others): (Vec<_>, Vec<_>) = bases.cloned().partition(is_meant);
-    let reaching = meant.iter().filter(|base| reaches(base, name, at));
-    let last =
-        BTreeMap::from_iter(reaching.filter_map(|base| Some((&base.log(name)?.archive, base))));
-    if !last.is_empty() {
-        return Ok(last.into_values().cloned().collect());
-    }
-    let other = others
+    let (meant, others): (Vec<_>, Vec<_>) = all
         .iter()
-        .rfind(|base| reaches(base, name, at))
-        .map(|base| {
-            let of = if base.cluster == cluster {
-                ""
-            } else {
-                ", which is from another cluster"
-            };
-            advice!(
-                "that time works with --snapshot {}{of}",
-                short_snapshot(&base.id)
-            )
+        .filter(|snapshot| snapshot.log(name).is_some())
+        .cloned()
+        .partition(|base| match named_id {
+            Some(id) => base.id.starts_with(id),
+            None => !has_own || base.cluster == cluster,
         });
-    let cause = match named {
-        _ if !meant.is_empty() => {
-            message!("the archive of {title} doesn't reach {time}"; "{}", nearest_times(&meant, name, at))
-        }
-        Some(id) => {
-            message!("{title} has no snapshot {id:?} with an archived log"; "see {command}" => volume_snapshots(Some(name)))
-        }
-        None if all.is_empty() && !state.volumes().contains_key(name.as_str()) => {
-            message!("there is no {title}, and no snapshot of one"; "see the names in {command}" => volume_snapshots(None))
-        }
-        None => message!(
+
+    let mut by_archive = BTreeMap::new();
+    for base in meant.iter().filter(|base| reaches(base, name, at)) {
+        by_archive.insert(base.log(name).map(|log| &log.archive), base);
+    }
+    if !by_archive.is_empty() {
+        return Ok(by_archive.into_values().cloned().collect());
+    }
+
+    let title = data_title(name);
+    let mut refusal = if !meant.is_empty() {
+        message!(
+            "the archive of {title} doesn't reach {}", format_timestamp(at);
+            "{}", nearest_times(&meant, name, at)
+        )
+    } else if let Some(id) = named_id {
+        message!(
+            "{title} has no snapshot {id:?} with an archived log";
+            "see {command}" => volume_snapshots(Some(name))
+        )
+    } else if all.is_empty() && !state.volumes().contains_key(name) {
+        message!(
+            "there is no {title}, and no snapshot of one";
+            "see the names in {command}" => volume_snapshots(None)
+        )
+    } else {
+        message!(
             "{title} has no archived log, which needs point_in_time in x-backup and a first backup";
             "choose a --snapshot from {command}" => volume_snapshots(Some(name))
-        ),
+        )
     };
-    Err(Refusal::first(cause.and(other.unwrap_or_default())))
+    if let Some(other) = others.iter().rfind(|base| reaches(base, name, at)) {
+        let id = short_snapshot(&other.id);
+        let origin = if other.cluster == cluster {
+            ""
+        } else {
+            ", which is from another cluster"
+        };
+        refusal = refusal.and(advice!("that time works with --snapshot {id}{origin}"));
+    }
+    Err(Refusal::first(refusal))
 }
 
 /// Refuses to restore the end of an archive if a gap precedes it.

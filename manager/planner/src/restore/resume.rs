@@ -1,13 +1,13 @@
 //! Plans the restores that a cluster still lacks after it was restored as a whole.
 
-use super::restore_plan::standby_choice;
+use super::backup::standby_choice;
 use super::snapshots;
 use crate::lookup;
 use crate::refusal::Refusal;
 use crate::repositories::{able_node, cluster_of};
 use api::model::{
     Availability, AwaitedCopy, ClusterVolume, Command, CopyId, CopyState, DataCopy, Message,
-    NodeId, RestoreStep, Service, Timestamp, VolumeRestore, data_title,
+    NodeId, RestoreData, RestoreOwner, Service, VolumeRestore, data_title,
 };
 use api::proto::{RemainingRestores, ResumeRestoreRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -127,21 +127,10 @@ fn start(
             }
         }
         if is_asked {
+            let data = RestoreData::of_snapshot(snapshot, name, until);
             other.last_restore = Some(VolumeRestore {
-                id: CopyId(ids()),
-                copy: CopyId(ids()),
-                repository: snapshot.repository.clone(),
-                snapshot: snapshot.id.clone(),
-                taken_at: Timestamp(until.unwrap_or(snapshot.at)),
-                replays: until.is_some(),
-                loads: snapshots::part(snapshot, name).is_some_and(|part| part.is_dump),
-                source: name.to_owned(),
                 from: awaited.from,
-                to,
-                step: RestoreStep::Filling,
-                message: Message::default(),
-                stack: String::new(),
-                is_filled: false,
+                ..data.begin(CopyId(ids()), CopyId(ids()), to, RestoreOwner::Itself)
             });
         }
     }

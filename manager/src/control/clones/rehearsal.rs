@@ -3,7 +3,7 @@
 use crate::leader::Leader;
 use api::message;
 use api::model::{
-    CopyId, CopyKind, DataChangeKind, DataCopy, Doubt, Message, Ranking, ReleaseData, StackSpec,
+    CopyId, CopyKind, DataChangeKind, DataCopy, Doubt, Message, Ranking, RestoreData, StackSpec,
     Timestamp, data_title, short_snapshot,
 };
 use api::proto::VolumeSnapshot;
@@ -191,15 +191,7 @@ async fn prepare(
     .await?;
     draft.clone.node = Some(node);
     let origins = chosen.into_iter().map(|(volume, best)| Origin {
-        data: ReleaseData {
-            volume,
-            taken_at: best.until.unwrap_or(best.at),
-            replays: best.until.is_some(),
-            is_dump: best.kind == CopyKind::Dump,
-            repository: best.repository,
-            snapshot: best.id,
-            ..ReleaseData::default()
-        },
+        data: RestoreData::of_backup(best, volume),
         node,
     });
     Ok((draft, origins.collect()))

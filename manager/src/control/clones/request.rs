@@ -2,7 +2,7 @@
 
 use crate::control::repositories::point_in_time;
 use crate::control::{Change, Control, actor};
-use api::model::{Availability, CopyState, Message, NodeId, ReleaseData, data_title};
+use api::model::{Availability, CopyState, Message, NodeId, RestoreData, data_title};
 use api::proto::{CloneStackRequest, DeployStackReply};
 use api::state::State;
 use api::text::format_timestamp;
@@ -38,13 +38,14 @@ pub async fn create(
         let (saved, bytes) = match request.at {
             Some(at) => point_in_time::of_volume(control, &state, name, at)
                 .await?
+                .map(|found| (found.data, found.bytes))
                 .unzip(),
             None => (None, None),
         };
         let number_at = |at| running_at(&state, &request.source, at).map(|release| release.number);
         if let Some(number) = saved
             .as_ref()
-            .and_then(|data| number_at(data.taken_at))
+            .and_then(|data| number_at(data.at))
             .filter(|number| Some(*number) != number_at(draft.clone.data_at))
         {
             notes.push(warning!("the backup of {} is from release {number}, and a copy runs no migration", data_title(name); "deploy onto the copy to run it"));
@@ -55,7 +56,10 @@ pub async fn create(
         }
     }
     if let Some(at) = request.at.filter(|_| {
-        !origins.is_empty() && origins.iter().all(|origin| origin.data.snapshot.is_empty())
+        !origins.is_empty()
+            && origins
+                .iter()
+                .all(|origin| !origin.data.source.is_in_repository())
     }) {
         return Err(Refusal::first(message!(
             "no volume of stack {} has a backup from before {} that can be restored", request.source, format_timestamp(at);
@@ -87,7 +91,7 @@ pub async fn create(
 fn origin(
     state: &State,
     name: &str,
-    (at, saved): (Option<i64>, Option<ReleaseData>),
+    (at, saved): (Option<i64>, Option<RestoreData>),
     notes: &mut Vec<Message>,
 ) -> Result<Option<Origin>, Refusal> {
     let (observed, title) = (observe(state), data_title(name));
@@ -102,7 +106,7 @@ fn origin(
     if let Some(data) = saved {
         notes.push(message!(
             "The copy of {title} has its data of {}.",
-            format_timestamp(data.taken_at.0)
+            format_timestamp(data.at.0)
         ));
         let able = state
             .nodes()
@@ -163,11 +167,7 @@ fn origin(
         )
     }));
     Ok(Some(Origin {
-        data: ReleaseData {
-            volume: name.into(),
-            taken_at: rpc::now(),
-            ..ReleaseData::default()
-        },
+        data: RestoreData::on_node(name, rpc::now()),
         node: home.node,
     }))
 }

@@ -2,7 +2,7 @@
 //!
 //! - Calls: `objects` (create, update, list, remove), `upkeep` (check, prune), `backup`, `snapshots` and `restore`. For the whole
 //!   cluster: `resume`.
-//! - Pure: `restore_plan` chooses snapshot, copies and node, and `put_back` copies that were set aside.
+//! - [`planner::restore`] chooses snapshots, copies and nodes.
 //! - `point_in_time` chooses the bases from which databases return to a time.
 
 pub(super) mod backup;

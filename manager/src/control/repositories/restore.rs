@@ -5,15 +5,17 @@ use crate::control::{Change, Control};
 use crate::jobs::restores::undo_switch;
 use crate::leader::progress::RestoreProgress;
 use api::message;
-use api::model::{Doubt, LATEST, Message, RestoreStep, VolumeRestore, bin_origin, data_title};
+use api::model::{
+    Doubt, LATEST, Message, RestoreSource, RestoreStep, VolumeRestore, bin_origin, data_title,
+};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace, VolumeSnapshot};
 use api::state::State;
 use api::wire::Marked;
 use planner::findings::backups::restore_wait;
 use planner::refusal::Refusal;
 use planner::repositories::{find, repository_for};
-use planner::restore::restore_plan::choose;
-use planner::restore::{point_in_time, put_back, restore_plan};
+use planner::restore::backup::{self, Choice};
+use planner::restore::{Planned, filled_volume, put_back};
 use planner::volumes::bin;
 use planner::{lookup, volumes};
 use rpc::messages::{of_status, refusal};
@@ -63,77 +65,33 @@ pub async fn start(
     mut request: RestoreVolumeRequest,
 ) -> Result<RestoreStatus, Status> {
     let remark = consider_bin(control, &mut request).await?;
-    let origin = put_back::origin(&request);
-    if let Some(origin) = origin.filter(|_| request.at.is_some()) {
-        return Err(Refusal::invalid(format!(
-            "{} has only the files of one moment; give --at the name {origin}",
-            request.name
-        ))
-        .into());
+    let target = filled_volume(&request);
+    let is_put_back = put_back::origin(&request).is_some();
+    if is_put_back && request.at.is_some() {
+        let name = &request.name;
+        let text = format!("{name} has only the files of one moment; give --at the name {target}");
+        return Err(Refusal::invalid(text).into());
     }
-    let target = origin.unwrap_or_else(|| restore_plan::target(&request));
+
     // The same command follows a restore that is in progress.
-    let is_same = |state: &State| {
-        let restore = state.volumes().get(target).and_then(|it| it.restoring());
-        restore.is_some_and(|restore| repeats(state, &request, restore))
+    let is_running = control
+        .read(|state| {
+            let restore = state
+                .volumes()
+                .get(target)
+                .and_then(|volume| volume.restoring());
+            restore.is_some_and(|restore| repeats(state, &request, restore))
+        })
+        .await?;
+    let mut notes = if is_running {
+        Vec::new()
+    } else if is_put_back {
+        control
+            .change(|state, _| put_back::begin(state, &request, &mut rand::random).map(change_of))
+            .await?
+    } else {
+        start_from_backup(control, &request).await?
     };
-    let mut notes = Vec::new();
-    let is_new = !control.read(is_same).await?;
-    if let Some(origin) = origin.filter(|_| is_new) {
-        let begin = |state: &State, _| {
-            let (ops, answer) = put_back::begin(state, (&request, origin), &mut rand::random)?;
-            Ok(Change { ops, answer })
-        };
-        notes = control.change(begin).await?;
-    } else if is_new {
-        (control.local.handle).read(|state| volumes::refuse_plugin(state, target))?;
-        let chosen =
-            |state: &State| repository_for(state, &request.repository, &request.name, "--from");
-        let repository = control.local.handle.read(chosen)?;
-        crate::jobs::archives::refresh(control, &request.name).await;
-        let time = request.at.filter(|at| *at != LATEST);
-        let mut snapshots = match time.filter(|_| request.repository.is_empty()) {
-            Some(at) => {
-                super::point_in_time::read(control, Some(&repository), &request.name, at).await?
-            }
-            None => snapshots::read(control, &repository, &request.name).await?,
-        };
-        if let Some(at) = time {
-            snapshots =
-                control.read_own(|state| point_in_time::bases(state, &request, &snapshots, at))?;
-        }
-        // A user who names a snapshot wants all its volumes as they were then.
-        if request.at.is_none() && !request.snapshot.is_empty() {
-            snapshots
-                .iter_mut()
-                .flat_map(|snapshot| &mut snapshot.parts)
-                .for_each(|part| part.log = None);
-        }
-        let (chosen, end) = settled(control, &request, &snapshots)?;
-        let at = if request.at == Some(LATEST) {
-            chosen.log_end(&request.name)
-        } else {
-            request.at.or(end)
-        };
-        point_in_time::check_end(chosen, &request.name, at)?;
-        let is_latest = request.at.is_none() && at.is_some();
-        // The user has seen this choice, whatever changes meanwhile.
-        let request = RestoreVolumeRequest {
-            snapshot: chosen.id.clone(),
-            at,
-            ..request.clone()
-        };
-        let begin = |state: &State, _| {
-            find(state, &chosen.repository)?;
-            let (ops, answer) =
-                restore_plan::begin(state, &request, &snapshots, &mut rand::random)?;
-            Ok(Change { ops, answer })
-        };
-        notes = control.change(begin).await?;
-        let taken_at = api::text::format_timestamp(chosen.at);
-        notes.extend(at.map(|_| api::message!("the database's settings files, such as pg_hba.conf, come from its backup of {taken_at}")));
-        notes.extend(is_latest.then(|| api::message!("this restores the newest archived commits"; "to undo a mistake, add --at with a time before it")));
-    }
     notes.extend(remark);
     let started = control
         .read(|state| status(control, state, target))
@@ -145,14 +103,48 @@ pub async fn start(
     })
 }
 
+async fn start_from_backup(
+    control: &Control,
+    request: &RestoreVolumeRequest,
+) -> Result<Vec<Message>, Status> {
+    let name = &request.name;
+    let repository = control.read_own(|state| {
+        volumes::refuse_plugin(state, filled_volume(request))?;
+        repository_for(state, &request.repository, name, "--from")
+    })?;
+    crate::jobs::archives::refresh(control, name).await;
+    let snapshots = match request.at {
+        Some(at) if at != LATEST && request.repository.is_empty() => {
+            super::point_in_time::read(control, Some(&repository), name, at).await?
+        }
+        _ => snapshots::read(control, &repository, name).await?,
+    };
+    let candidates = control.read_own(|state| backup::candidates(state, request, snapshots))?;
+    let choice = settled(control, request, &candidates)?;
+    control
+        .change(|state, _| {
+            find(state, &choice.snapshot.repository)?;
+            backup::begin(state, request, &choice, &mut rand::random).map(change_of)
+        })
+        .await
+}
+
+fn change_of(planned: Planned) -> Change<Vec<Message>> {
+    Change {
+        ops: planned.ops,
+        answer: planned.notes,
+    }
+}
+
 /// Returns true if a request asks for nothing other than this restore.
 fn repeats(state: &State, request: &RestoreVolumeRequest, restore: &VolumeRestore) -> bool {
     let is_its_node = || lookup::node(state, &request.node).is_ok_and(|node| node.id == restore.to);
     restore.source == request.name
         && restore.snapshot.starts_with(&request.snapshot)
-        && request
-            .at
-            .is_none_or(|at| restore.replays && [LATEST, restore.taken_at.0].contains(&at))
+        && request.at.is_none_or(|at| {
+            restore.kind() == RestoreSource::PointInTime
+                && [LATEST, restore.taken_at.0].contains(&at)
+        })
         && request.copy.is_empty()
         && (request.repository.is_empty() || request.repository == restore.repository)
         && (request.node.is_empty() || is_its_node())
@@ -244,19 +236,12 @@ pub(super) fn settled<'s>(
     control: &Control,
     request: &RestoreVolumeRequest,
     snapshots: &'s [VolumeSnapshot],
-) -> Result<(&'s VolumeSnapshot, Option<i64>), Status> {
-    let (name, title) = (&request.name, data_title(&request.name));
-    let (chosen, ranking) = control.read_own(|state| choose(state, request, snapshots))?;
-    let needs_user = |doubt: &Doubt| match control.in_doubt {
-        InDoubt::Warn => *doubt == Doubt::SeveralClusters,
-        // Its user expects the last snapshot.
-        InDoubt::Unheard => matches!(
-            doubt,
-            Doubt::SeveralClusters | Doubt::MoreData | Doubt::Restored
-        ),
-        InDoubt::Ask | InDoubt::Continue => false,
-    };
-    if let Some(doubt) = ranking.doubt.filter(needs_user) {
+) -> Result<Choice<'s>, Status> {
+    let title = data_title(&request.name);
+    let choice = control.read_own(|state| backup::choose(state, request, snapshots))?;
+    if let Some(doubt) = choice.ranking.doubt
+        && needs_user(control.in_doubt, doubt)
+    {
         return Err(refusal(
             Code::FailedPrecondition,
             message!(
@@ -265,9 +250,19 @@ pub(super) fn settled<'s>(
             ),
         ));
     }
-    control.settle(name, &ranking.to_message(&title))?;
-    Ok((
-        chosen,
-        ranking.copies.first().and_then(|best| Some(best.until?.0)),
-    ))
+    control.settle(&request.name, &choice.ranking.to_message(&title))?;
+    Ok(choice)
+}
+
+/// Returns true if a doubt is too grave for a warning, and the caller can't be asked.
+fn needs_user(in_doubt: InDoubt, doubt: Doubt) -> bool {
+    match in_doubt {
+        InDoubt::Warn => doubt == Doubt::SeveralClusters,
+        // Its user expects the last snapshot.
+        InDoubt::Unheard => matches!(
+            doubt,
+            Doubt::SeveralClusters | Doubt::MoreData | Doubt::Restored
+        ),
+        InDoubt::Ask | InDoubt::Continue => false,
+    }
 }

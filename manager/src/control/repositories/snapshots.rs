@@ -90,7 +90,7 @@ pub async fn read_dump(
             ),
         ));
     }
-    let (snapshot, _) = super::restore::settled(control, &request, &dumps)?;
+    let snapshot = super::restore::settled(control, &request, &dumps)?.snapshot;
     if matches!(request.snapshot.as_str(), "" | "latest") {
         control
             .remarks()

@@ -13,7 +13,8 @@ use planner::deploy;
 use planner::findings::losses;
 use planner::findings::volumes::Volumes;
 use planner::refusal::Refusal;
-use planner::restore::restore_plan;
+use planner::restore::Planned;
+use planner::restore::backup::{begin, choose};
 
 const NOW: Timestamp = Timestamp(1_000);
 
@@ -108,7 +109,7 @@ fn restore(
         ..RestoreVolumeRequest::default()
     };
     change(&mut request);
-    let (ops, notes) = restore_plan::begin(state, &request, snapshots, &mut rand::random)?;
+    let Planned { ops, notes } = plan(state, &request, snapshots)?;
     let lines = ops.iter().map(|op| {
         let Op::PutVolume(volume) = op else {
             panic!("{op:?}");
@@ -120,15 +121,25 @@ fn restore(
     Ok(lines.chain(notes.iter().map(ToString::to_string)).collect())
 }
 
+fn plan(
+    state: &State,
+    request: &RestoreVolumeRequest,
+    snapshots: &[VolumeSnapshot],
+) -> Result<Planned, Refusal> {
+    begin(
+        state,
+        request,
+        &choose(state, request, snapshots)?,
+        &mut rand::random,
+    )
+}
+
 fn doubt_of(state: &State, snapshots: &[VolumeSnapshot]) -> Option<Doubt> {
     let request = RestoreVolumeRequest {
         name: "data".into(),
         ..RestoreVolumeRequest::default()
     };
-    restore_plan::choose(state, &request, snapshots)
-        .unwrap()
-        .1
-        .doubt
+    choose(state, &request, snapshots).unwrap().ranking.doubt
 }
 
 #[test]
@@ -166,7 +177,7 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
         only: true,
         ..RestoreVolumeRequest::default()
     };
-    let (ops, _) = restore_plan::begin(&state, &logs, &snapshots, &mut rand::random).unwrap();
+    let ops = plan(&state, &logs, &snapshots).unwrap().ops;
     apply(&mut state, ops);
     let lines = restore(&state, &snapshots, |it| it.only = true).unwrap();
     assert_eq!(lines[0], "data ab 2>3");
@@ -330,8 +341,8 @@ fn a_restore_avoids_the_node_that_keeps_the_source_of_a_move() {
             name: "data".into(),
             ..RestoreVolumeRequest::default()
         };
-        let begun = restore_plan::begin(&state, &request, &[snapshot("a", 1, "")], &mut || 9);
-        apply(&mut state, begun.unwrap().0);
+        let begun = plan(&state, &request, &[snapshot("a", 1, "")]);
+        apply(&mut state, begun.unwrap().ops);
         assert_eq!(
             state.volumes()["data"].restoring().unwrap().to,
             NodeId(expected)

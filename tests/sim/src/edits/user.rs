@@ -20,7 +20,7 @@ use planner::admit::{Caller, admit};
 use planner::deploy::{Author, Rollback, plan, rollback, single};
 use planner::one_off::create as one_off_job;
 use planner::refusal::Refusal;
-use planner::restore::restore_plan::begin as begin_restore;
+use planner::restore::backup;
 use planner::services::scaling;
 use planner::stacks::removal;
 use planner::volumes::moves::begin as begin_move;
@@ -196,8 +196,9 @@ impl User {
             ..RestoreVolumeRequest::default()
         };
         let Cluster { state, random, .. } = &mut self.cluster;
-        let planned = begin_restore(state, &request, &[listed], &mut || random.id());
-        let is_done = self.change(planned.map(|(ops, notes)| (ops, notes.wire_text())))?;
+        let planned = backup::choose(state, &request, &[listed])
+            .and_then(|choice| backup::begin(state, &request, &choice, &mut || random.id()));
+        let is_done = self.change(planned.map(|plan| (plan.ops, plan.notes.wire_text())))?;
         if is_done {
             self.data.restore(&self.cluster, &tokens);
         }

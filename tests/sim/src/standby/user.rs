@@ -9,7 +9,7 @@ use api::model::{CopyState, Failover, MoveStep, Repository};
 use api::proto::{RestoreVolumeRequest, VolumePlace};
 use api::state::Op;
 use planner::deploy::plan;
-use planner::restore::restore_plan::begin as begin_restore;
+use planner::restore::backup;
 use planner::volumes::moves::begin as begin_move;
 use scheduler::volumes::backups::current_copies;
 use scheduler::volumes::standby::promote::Request;
@@ -134,8 +134,10 @@ impl Step<'_> {
             },
             ..RestoreVolumeRequest::default()
         };
-        let begun = begin_restore(self.state, &request, &snapshots, &mut || world.random.id());
-        self.changes.extend(begun.ok().map(|(ops, _)| ops));
+        let begun = backup::choose(self.state, &request, &snapshots).and_then(|choice| {
+            backup::begin(self.state, &request, &choice, &mut || world.random.id())
+        });
+        self.changes.extend(begun.ok().map(|plan| plan.ops));
     }
 
     /// Completes a promotion without a wait for the old tasks.

@@ -58,8 +58,9 @@ impl User {
                 ..RestoreVolumeRequest::default()
             };
             let Cluster { state, random, .. } = &mut self.cluster;
-            let planned = begin_put_back(state, (&request, origin), &mut || random.id());
-            let is_accepted = self.change(planned.map(|(ops, notes)| (ops, notes.wire_text())))?;
+            let planned = begin_put_back(state, &request, &mut || random.id());
+            let is_accepted =
+                self.change(planned.map(|plan| (plan.ops, plan.notes.wire_text())))?;
             let taken = all.extract_if(.., |(_, (name, node, _))| {
                 !self.cluster.disks[*node].bin.contains_key(*name)
             });

@@ -106,9 +106,13 @@ pub struct ContainerSpec {
     pub healthcheck: Option<HealthCheck>,
 }
 
+/// Label of a container that yields to the user's services, such as that of a clone.
+pub const BACKGROUND_LABEL: &str = "clusterd.background";
+
 impl ContainerSpec {
     /// Makes the container yield CPU time and memory to the user's services.
     pub fn make_background(&mut self) {
+        self.labels.insert(BACKGROUND_LABEL.into(), "true".into());
         self.oom_score_adj = Some(background::OOM_SCORE_ADJ);
         self.resources.cpu_shares = Some(background::CPU_SHARES);
         self.resources.oom_kill_disable = false;
@@ -117,8 +121,16 @@ impl ContainerSpec {
     /// Returns true after [`Self::make_background`].
     #[must_use]
     pub fn is_background(&self) -> bool {
-        self.oom_score_adj == Some(background::OOM_SCORE_ADJ)
-            && self.resources.cpu_shares == Some(background::CPU_SHARES)
+        let is_marked = self
+            .labels
+            .get(BACKGROUND_LABEL)
+            .is_some_and(|value| value == "true");
+        // A leader of 0.5.0 marks only the volumes of a clone.
+        is_marked
+            || self
+                .mounts
+                .iter()
+                .any(|mount| mount.options.labels.contains_key(super::CLONE_LABEL))
     }
 }
 

@@ -17,6 +17,7 @@ pub mod findings;
 pub mod garbage_collection;
 pub mod guard;
 pub mod images;
+mod isolate;
 pub mod jobs;
 pub mod lookup;
 pub mod networks;

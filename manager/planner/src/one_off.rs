@@ -1,5 +1,6 @@
 //! The job of a one-off command: its settings, its removal, and the rule for exclusive services. Pure.
 
+use crate::isolate::{Purpose, isolate};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::validate;
 use api::message;
@@ -68,33 +69,13 @@ fn template_of(source: &ServiceSpec, start: &ExecStart) -> TaskTemplate {
         service: source.name.clone(),
         stack: source.stack.clone(),
     });
-    template.restart = RestartPolicy {
-        condition: RestartCondition::None,
-        ..RestartPolicy::default()
-    };
-    template.placement.ignore_volumes = false;
-    for network in &mut template.networks {
-        network.aliases.clear();
-    }
+    isolate(&mut template, Purpose::Command);
     let container = &mut template.container;
     container.command = Some(start.args.clone());
     container.tty = start.terminal.is_some();
     container.stdin_open = true;
     // An init process passes Ctrl-C on. Most programs ignore it when they are process 1.
     container.init = true;
-    container.healthcheck = Some(HealthCheck {
-        test: vec!["NONE".into()],
-        ..HealthCheck::default()
-    });
-    container.logging = LogSettings {
-        driver: "none".into(),
-        ..LogSettings::default()
-    };
-    // A proxy that finds its back ends by their labels would send requests to the command.
-    container.labels.clear();
-    // The node with the data may have no room for a second reservation.
-    container.resources.nano_cpus_reserved = Default::default();
-    container.resources.memory_bytes_reserved = Default::default();
     template
 }
 

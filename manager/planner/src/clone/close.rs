@@ -1,5 +1,6 @@
 //! Makes a stack harmless, and refuses each change that would open a copy again. Pure.
 
+use crate::isolate::{Purpose, isolate};
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
@@ -154,33 +155,17 @@ impl Closer<'_> {
 
     /// Returns a service without its routes, networks, secrets and configs.
     fn service(&self, old: &StackService) -> StackService {
-        // All fields are named, so that a new one doesn't compile without a decision. A proxy may find its back ends by labels.
+        // All fields are named, so that a new one doesn't compile without a decision.
         #[rustfmt::skip]
         let ServiceSpec {
             name, mode, endpoint_mode, mut template, registry_auth, mut depends_on, update, rollback, job, gives_up, max_concurrent,
             platforms, variables,
             stack: _, labels: _, ports: _, ingress_ports: _, port_access: _, routes: _, schedule: _, addresses: _, docker_form: _,
         } = old.spec.clone();
-        (
-            template.disconnect,
-            template.force,
-            template.placement.ignore_volumes,
-        ) = Default::default();
-        let container = &mut template.container;
-        (container.labels, container.logging, container.cgroup_parent) = Default::default();
-        container
-            .mounts
-            .iter_mut()
-            .for_each(|mount| self.mount(mount));
-        // The source goes first, on processors, in memory and at the placement.
-        container.make_background();
-        let resources = &mut container.resources;
-        (
-            resources.nano_cpus_reserved,
-            resources.memory_bytes_reserved,
-            resources.generic,
-            resources.cpuset,
-        ) = Default::default();
+        isolate(&mut template, Purpose::Clone);
+        for mount in &mut template.container.mounts {
+            self.mount(mount);
+        }
         depends_on
             .iter_mut()
             .for_each(|on| on.service = self.own(&on.service));

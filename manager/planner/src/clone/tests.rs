@@ -70,7 +70,11 @@ fn a_copy_keeps_only_harmless_settings() {
     assert_eq!(
         (
             web.published().count(),
-            container.labels.len(),
+            container
+                .labels
+                .keys()
+                .filter(|key| *key != api::model::BACKGROUND_LABEL)
+                .count(),
             &*container.logging.driver
         ),
         (0, 0, "")

@@ -1,5 +1,6 @@
 //! Describes the container that loads a dump into an empty volume: the volume's service, without its networks and other data. Pure.
 
+use crate::isolate::{Purpose, isolate};
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{
@@ -66,6 +67,7 @@ pub fn describe<'a>(
         ));
     }
     let mut template = spec.template.clone();
+    isolate(&mut template, Purpose::DumpLoader);
     template
         .payloads
         .retain(|reference| !reference.file.target.starts_with(FIRST_SCRIPTS));
@@ -94,14 +96,6 @@ pub fn describe<'a>(
             address: "127.0.0.1".into(),
         })
         .collect();
-    (
-        container.read_only,
-        container.tty,
-        container.logging,
-        container.host_namespaces,
-        container.pid_service,
-        container.ipc_service,
-    ) = Default::default();
     let task = Task {
         id: TaskId(restore.copy.0),
         meta: Default::default(),

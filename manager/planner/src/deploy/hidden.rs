@@ -1,51 +1,107 @@
 //! Decides which values a plan hides: those that come from variables or env files. Pure.
 
-use api::model::{Service, ServiceSpec, VariableMarks};
+use Rule::{FreeText, FromKeys};
+use api::model::{ContainerSpec, Service, ServiceSpec, VariableMarks};
 use api::state::Op;
 
-/// Settings with free text. They are hidden if the origin of their values is unknown.
-const FREE_TEXT: &[&str] = &[
-    "backup.options.after",
-    "backup.options.before",
-    "command",
-    "deploy.labels",
-    "entrypoint",
-    "environment",
-    "healthcheck.test",
-    "labels",
-    "logging.options",
-    "volumes",
-];
+/// A plan hides a setting whose Compose key has a variable. A rule names a further case, by the setting's name in plans.
+enum Rule {
+    /// The setting has free text, so it is also hidden if the origin of its value is unknown.
+    FreeText(&'static str),
+    /// The setting also gets its value from the Compose keys with these beginnings.
+    FromKeys(&'static str, &'static [&'static str]),
+}
 
-/// Settings that a plan shows under another name, each with the beginnings of its Compose keys.
-const SOURCES: &[(&str, &[&str])] = &[
-    ("addresses", &["networks"]),
-    ("deploy.replicas", &["scale"]),
-    ("deploy.resources", &["cpu", "mem", "pids_limit"]),
-    ("deploy.restart_policy", &["restart"]),
-    ("device_requests", &["gpus", "deploy.resources"]),
-    ("dns", &["dns_"]),
-    ("ingress_ports", &["ports"]),
-    ("networks", &["container_name", "hostname"]),
-    ("security", &["security_opt"]),
-    ("stop_grace_ms", &["stop_grace_period"]),
-    ("volumes", &["tmpfs", "volumes_from"]),
+/// Joins the rules of all fields of [`ContainerSpec`]. It doesn't compile while a field is missing.
+macro_rules! rules_by_field {
+    ($($field:ident: [$($rule:expr),*],)*) => {{
+        const _: fn(&ContainerSpec) = |ContainerSpec { $($field: _),* }| ();
+        &[$($($rule,)*)*]
+    }};
+}
+
+const CONTAINER_RULES: &[Rule] = rules_by_field! {
+    image: [],
+    pinned_image: [],
+    entrypoint: [FreeText("entrypoint")],
+    command: [FreeText("command")],
+    env: [FreeText("environment")],
+    mounts: [FreeText("volumes"), FromKeys("volumes", &["tmpfs", "volumes_from"])],
+    labels: [FreeText("labels")],
+    working_dir: [],
+    user: [],
+    group_add: [],
+    hostname: [],
+    domainname: [],
+    extra_hosts: [],
+    dns: [FromKeys("dns", &["dns_"])],
+    tty: [],
+    stdin_open: [],
+    read_only: [],
+    init: [],
+    shm_size: [],
+    ulimits: [],
+    sysctls: [],
+    cap_add: [],
+    cap_drop: [],
+    privileged: [],
+    devices: [],
+    device_requests: [FromKeys("device_requests", &["gpus", "deploy.resources"])],
+    device_cgroup_rules: [],
+    security: [FromKeys("security", &["security_opt"])],
+    host_namespaces: [],
+    pid_service: [],
+    ipc_service: [],
+    cgroup_parent: [],
+    oom_score_adj: [],
+    stop_signal: [],
+    stop_grace_ms: [FromKeys("stop_grace_ms", &["stop_grace_period"])],
+    resources: [FromKeys("deploy.resources", &["cpu", "mem", "pids_limit"])],
+    platform: [],
+    pull_policy: [],
+    logging: [FreeText("logging.options")],
+    healthcheck: [FreeText("healthcheck.test")],
+};
+
+const OTHER_RULES: &[Rule] = &[
+    FreeText("backup.options.after"),
+    FreeText("backup.options.before"),
+    FreeText("deploy.labels"),
+    FromKeys("addresses", &["networks"]),
+    FromKeys("deploy.replicas", &["scale"]),
+    FromKeys("deploy.restart_policy", &["restart"]),
+    FromKeys("ingress_ports", &["ports"]),
+    FromKeys("networks", &["container_name", "hostname"]),
 ];
 
 /// Returns true if a plan hides the value of a setting, such as `environment.TOKEN`.
 pub fn is_hidden(marks: &VariableMarks, setting: &str) -> bool {
-    let is_in = |key: &str| {
-        let rest = setting.strip_prefix(key);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    let mut rules = CONTAINER_RULES.iter().chain(OTHER_RULES);
+    let Some(marked_keys) = &marks.0 else {
+        return rules.any(|rule| matches!(rule, FreeText(name) if is_within(setting, name)));
     };
-    let Some(keys) = &marks.0 else {
-        return FREE_TEXT.iter().any(|key| is_in(key));
-    };
-    let renamed = SOURCES.iter().filter(|(name, _)| is_in(name));
-    let mut sources = renamed.flat_map(|(_, sources)| *sources);
-    !is_in("image")
-        && (keys.iter().any(|key| is_in(key))
-            || sources.any(|source| keys.iter().any(|key| key.starts_with(source))))
+    if is_within(setting, "image") {
+        return false;
+    }
+    marked_keys
+        .iter()
+        .any(|key| is_within(setting, key) || rules.clone().any(|rule| rule.fills(setting, key)))
+}
+
+impl Rule {
+    fn fills(&self, setting: &str, key: &str) -> bool {
+        match self {
+            FreeText(_) => false,
+            FromKeys(name, starts) => {
+                is_within(setting, name) && starts.iter().any(|start| key.starts_with(start))
+            }
+        }
+    }
+}
+
+fn is_within(setting: &str, name: &str) -> bool {
+    let rest = setting.strip_prefix(name);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Returns the operation that stores the marks of an otherwise equal spec, if they are new. It starts no update, and keeps

@@ -3,9 +3,8 @@
 //! Each node reports its level. The cluster's level is the lowest of its managers, and never falls. Managers write only
 //! what the cluster's level allows, and a task runs only on a node whose level covers its settings.
 
-use super::{
-    ContainerSpec, Mount, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate,
-};
+use super::feature::{Feature, newest};
+use super::{ContainerSpec, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate};
 
 /// Level of 0.1.0.
 const LEVEL_0_1: u32 = 1;
@@ -40,54 +39,6 @@ impl NodeDescription {
     }
 }
 
-impl ContainerSpec {
-    /// Returns the first setting that needs [`LEVEL_0_2`].
-    #[must_use]
-    pub fn guards_setting(&self) -> Option<&'static str> {
-        // All fields are named, so that a new one doesn't compile without its level. `_` is for those of `LEVEL_8D19223` and before.
-        #[rustfmt::skip]
-        let Self {
-            device_requests, pid_service, ipc_service, logging, mounts,
-            image: _, pinned_image: _, entrypoint: _, command: _, env: _, labels: _, working_dir: _, user: _, group_add: _,
-            hostname: _, domainname: _, extra_hosts: _, dns: _, tty: _, stdin_open: _, read_only: _, init: _, shm_size: _,
-            ulimits: _, sysctls: _, cap_add: _, cap_drop: _, privileged: _, devices: _, device_cgroup_rules: _, security: _,
-            host_namespaces: _, cgroup_parent: _, oom_score_adj: _, stop_signal: _, stop_grace_ms: _, platform: _, pull_policy: _,
-            healthcheck: _,
-            resources: Resources {
-                nano_cpus_max: _, memory_bytes_max: _, pids_max: _, nano_cpus_reserved: _, memory_bytes_reserved: _, generic: _,
-                cpu_shares: _, cpuset: _, memory_swap_bytes_max: _, memory_swappiness: _, oom_kill_disable: _,
-            },
-        } = self;
-        let shares = pid_service.is_some() || ipc_service.is_some();
-        let has_new_driver = matches!(logging.driver.as_str(), "fluentd" | "gelf");
-        [
-            (!device_requests.is_empty(), "GPUs and other CDI devices"),
-            (shares, "pid or ipc of another service"),
-            (has_new_driver, "the log drivers fluentd and gelf"),
-            (mounts.iter().any(Mount::has_plugin), "volume plugins"),
-        ]
-        .into_iter()
-        .find_map(|(is_set, setting)| is_set.then_some(setting))
-    }
-}
-
-impl super::ServiceSpec {
-    /// Returns the first setting that a leader before [`LEVEL_0_2`] would drop without an error.
-    #[must_use]
-    pub fn guards_setting(&self) -> Option<&'static str> {
-        let container = &self.template.container;
-        let is_counted = self.max_concurrent.is_some() || !container.resources.generic.is_empty();
-        let counted = is_counted.then_some("generic resources and a limit of concurrent tasks");
-        let scheduled = self.schedule.is_some().then_some("scheduled jobs");
-        let routes = (!self.routes.is_empty()).then_some("routes");
-        container
-            .guards_setting()
-            .or(counted)
-            .or(scheduled)
-            .or(routes)
-    }
-}
-
 impl TaskTemplate {
     /// Returns the lowest level of a node that honours all settings, and the settings that need this level.
     #[must_use]
@@ -95,14 +46,14 @@ impl TaskTemplate {
         // The managers apply the settings with `_`, or each release does.
         #[rustfmt::skip]
         let Self { container: spec, one_off, payloads, network_mode, restart: _, placement: _, networks: _, force: _, disconnect: _ } = self;
-        if one_off.is_some() {
-            return (LEVEL_0_3, "one-off commands");
-        }
-        if let Some(setting) = spec.guards_setting() {
-            return (LEVEL_0_2, setting);
-        }
-        if payloads.iter().any(|file| file.templating.is_some()) {
-            return (LEVEL_0_2, "templates in secrets and configs");
+        let has_template = payloads.iter().any(|file| file.templating.is_some());
+        let features = [
+            Feature::ONE_OFF_COMMANDS.used_if(one_off.is_some()),
+            spec.newest_feature(),
+            Feature::TEMPLATES.used_if(has_template),
+        ];
+        if let Some(feature) = newest(&features) {
+            return (feature.level, feature.name);
         }
         if self.project_digests().next().is_some() {
             return (LEVEL_0_2_PRE, "project files");

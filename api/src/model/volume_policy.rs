@@ -29,19 +29,6 @@ impl VolumePolicy {
             .is_some_and(|backup| backup.point_in_time_ms.is_some())
     }
 
-    /// Returns the first key that needs [`LEVEL_0_5`](super::LEVEL_0_5).
-    #[must_use]
-    pub fn key_of_0_5(&self) -> Option<&'static str> {
-        let backup = self.backup.as_ref()?;
-        let keys = [
-            (self.is_archived(), "point_in_time"),
-            (backup.rehearse.is_some(), "rehearse"),
-            (!backup.options.load.is_empty(), "load"),
-        ];
-        keys.into_iter()
-            .find_map(|(is_set, key)| is_set.then_some(key))
-    }
-
     /// Returns true if the policy has no setting.
     #[must_use]
     pub fn is_empty(&self) -> bool {

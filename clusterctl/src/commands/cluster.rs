@@ -3,12 +3,11 @@
 pub mod encryption;
 mod routes;
 
-use super::deploy::check_setting;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use crate::screen::remark;
 use anyhow::{Context, Result, bail};
-use api::model::{ClusterSpec, Meta, RouteSettings};
+use api::model::{ClusterSpec, Feature, Meta, RouteSettings};
 use api::proto::{ClusterInfo, InspectClusterRequest, UpdateClusterRequest};
 use serde::Serialize;
 
@@ -156,10 +155,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             routes,
         } => {
             if name.is_some() {
-                super::level::require(client, api::model::LEVEL_0_4, "--name").await?;
+                super::level::require(client, Feature::CLUSTER_NAME).await?;
             }
             if !closed_subnet.is_empty() {
-                super::level::require(client, api::model::LEVEL_0_4, "--closed-subnet").await?;
+                super::level::require(client, Feature::CLOSED_SUBNETS).await?;
             }
             let request = UpdateClusterRequest {
                 heartbeat_ms: timing.heartbeat,
@@ -191,18 +190,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                      --task-history, --workers, --worker-exec, --closed-subnet, --encrypt, --autolock or an option for routes"
                 );
             }
-            check_setting(client, request.routes.as_ref().map(|_| "routes")).await?;
+            if request.routes.is_some() {
+                super::level::require(client, Feature::ROUTES).await?;
+            }
             if request
                 .routes
                 .as_ref()
                 .is_some_and(|it| it.proxy_protocol.is_some() || it.acme_eab_id.is_some())
             {
-                super::level::require(
-                    client,
-                    api::model::LEVEL_0_3,
-                    "--proxy-protocol and --acme-eab-id",
-                )
-                .await?;
+                super::level::require(client, Feature::PROXY_PROTOCOL_AND_EAB).await?;
             }
             let was_locked = match autolock {
                 Some(false) => {

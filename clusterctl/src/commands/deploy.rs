@@ -159,7 +159,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     }
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
-    check_level(client, &spec).await?;
+    super::level::require(client, spec.newest_feature()).await?;
     let mut project = project::Project::read(client, &mut spec, checkout).await?;
     let is_built =
         |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
@@ -355,42 +355,4 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
             }
         }
     }
-}
-
-/// Refuses settings that a leader of an earlier release would drop without an error.
-async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
-    if stack.services.values().any(|it| it.spec.has_health_path()) {
-        super::level::require(client, api::model::LEVEL_0_5, "health_path").await?;
-    }
-    let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
-    if let Some(key) = stack
-        .policies
-        .values()
-        .find_map(|policy| policy.key_of_0_5())
-    {
-        super::level::require(client, api::model::LEVEL_0_5, key).await?;
-    }
-    if backups.clone().any(|backup| backup.before_release) {
-        super::level::require(client, api::model::LEVEL_0_4, "before_release").await?;
-    }
-    if backups.any(|backup| !backup.options.dump.is_empty()) {
-        super::level::require(client, api::model::LEVEL_0_3, "dump in x-backup").await?;
-    }
-    let template = stack.payloads.iter().any(|payload| payload.is_template);
-    let mut services = stack.services.values();
-    let setting = services.find_map(|service| service.spec.guards_setting());
-    let setting = setting.or((!stack.policies.is_empty()).then_some("x-backup and x-standby"));
-    check_setting(
-        client,
-        setting.or(template.then_some("templates in secrets and configs")),
-    )
-    .await
-}
-
-/// Refuses a setting of this release while a manager runs an earlier one.
-pub(super) async fn check_setting(client: &Client, setting: Option<&str>) -> Result<()> {
-    if let Some(setting) = setting {
-        super::level::require(client, api::model::LEVEL_0_2, setting).await?;
-    }
-    Ok(())
 }

@@ -4,7 +4,7 @@ use super::{Errors, level, payload};
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::Result;
-use api::model::DnsProvider;
+use api::model::{DnsProvider, Feature};
 use api::proto::{self, AddDnsZoneRequest, DnsZoneName, DnsZoneRow, ListDnsZonesRequest};
 use api::warning;
 use serde::Serialize;
@@ -128,7 +128,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             format,
             zone,
         } => {
-            level::require(client, api::model::LEVEL_0_3, "dns").await?;
+            level::require(client, Feature::DNS).await?;
             let provider = provider.map(|provider| match provider {
                 Provider::Rfc2136 => proto::DnsProvider::Rfc2136,
                 Provider::Cloudflare => proto::DnsProvider::Cloudflare,

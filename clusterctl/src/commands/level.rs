@@ -1,15 +1,15 @@
 //! Refusal of features that a manager's release lacks.
 
 use crate::client::Client;
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use api::model::Feature;
 use api::proto::GetStatusRequest;
 
-/// Refuses a feature while the cluster's feature level is lower than `level`.
-pub async fn require(client: &Client, level: u32, feature: &str) -> Result<()> {
+/// Refuses a feature that the cluster's level doesn't cover. Makes no call for `None`.
+pub async fn require(client: &Client, feature: impl Into<Option<Feature>>) -> Result<()> {
+    let Some(feature) = feature.into() else {
+        return Ok(());
+    };
     let status = client.control().get_status(GetStatusRequest {}).await?;
-    ensure!(
-        status.get_ref().level >= level,
-        "{feature}: a manager runs an earlier version; upgrade clusterd on all managers first"
-    );
-    Ok(())
+    Ok(feature.require(status.get_ref().level)?)
 }

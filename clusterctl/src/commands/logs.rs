@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::time::{parse_end, parse_time};
 use anyhow::{Result, bail};
 use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern, PatternError};
+use api::model::Feature;
 use api::proto::{LogPosition, LogRecord, LogsRequest};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -87,7 +88,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
-    level::require(client, api::model::LEVEL_0_3, "logs of a stack").await?;
+    level::require(client, Feature::STACK_LOGS).await?;
     let target = LogsRequest {
         target: args.stack.name()?,
         is_stack: true,

@@ -3,18 +3,15 @@
 mod address;
 mod drain;
 
-use super::Errors;
 use super::filter::Filters;
-use super::role;
 use super::rows::{NodeRow, convert_rows};
-use super::tasks;
+use super::{Errors, role, tasks};
 use crate::client::Client;
-use crate::names;
 use crate::output::{self, Format, FormatArg, JsonArg, short_id};
-use crate::screen;
 use crate::time::clock_offset;
+use crate::{names, screen};
 use anyhow::{Result, bail};
-use api::model::{Availability, NodeState, Role};
+use api::model::{Availability, Feature, NodeState, Role};
 use api::proto::{
     self, GetInfoRequest, ListNodesRequest, ListTasksRequest, RemoveNodeRequest, UpdateNodeRequest,
 };
@@ -373,7 +370,7 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
     }
     let public = Some(update.public_addr).filter(|given| !given.is_empty());
     if public.is_some() {
-        super::level::require(client, api::model::LEVEL_0_3, "--public-addr").await?;
+        super::level::require(client, Feature::PUBLIC_ADDRESS).await?;
     }
     let request = UpdateNodeRequest {
         node: update.node.clone(),

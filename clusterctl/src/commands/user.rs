@@ -7,7 +7,7 @@ use crate::output::{self, FormatArg};
 use crate::passphrase::prompt;
 use crate::time::ago;
 use anyhow::{Context, Result, bail};
-use api::model::{AccountRole, ClusterId, Timestamp};
+use api::model::{AccountRole, ClusterId, Feature, Timestamp};
 use api::proto::{
     self, AddUserRequest, Confidential, GetStatusRequest, ListStacksRequest, ListUsersRequest,
     RemoveUserRequest, UpdateUserRequest,
@@ -201,7 +201,7 @@ async fn update(client: &Client, args: Update) -> Result<()> {
         );
     }
     if totp.is_some() {
-        super::level::require(client, api::model::LEVEL_0_4, "--totp").await?;
+        super::level::require(client, Feature::SECOND_FACTOR).await?;
     }
     let request = UpdateUserRequest {
         name: args.name,

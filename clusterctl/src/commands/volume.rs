@@ -27,6 +27,7 @@ use crate::client::Client;
 use crate::output::{self, FormatArg, JsonArg};
 use crate::screen;
 use anyhow::{Result, bail};
+use api::model::Feature;
 use api::proto::{ListVolumesRequest, RemoveVolumeRequest, SilentNode, VolumePlace};
 use api::{message, warning};
 use rows::VolumeRow;
@@ -157,7 +158,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 super::df::measure(client, String::new()).await?;
             }
             if bin {
-                super::level::require(client, api::model::LEVEL_0_5, "--bin").await?;
+                super::level::require(client, Feature::BIN).await?;
             }
             let (mut rows, silent) = list(
                 client,

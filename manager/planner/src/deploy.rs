@@ -363,14 +363,12 @@ impl Plan {
                 templating,
             });
         }
-        let scheduled = spec.schedule.as_ref().map(|_| "scheduled jobs");
-        if let Some(setting) = spec.template.container.guards_setting().or(scheduled)
-            && self.state.level() < api::model::LEVEL_0_2
+        if let Some(feature) = spec.newest_feature()
+            && feature.is_missing_at(self.state.level())
         {
-            self.problems.push(message!(
-                "service {name}: {setting}: a manager runs an earlier version";
-                "upgrade clusterd on all managers first"
-            ));
+            return self
+                .problems
+                .push(message!("service {name}: {feature}: {OLD_MANAGER}"));
         }
         self.fit_level(&mut spec);
         self.problems
@@ -406,7 +404,7 @@ impl Plan {
         }
     }
 
-    /// Leaves out or refuses the settings that a manager of an earlier release would forget.
+    /// Leaves out the optional settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
         if self.state.level() < api::model::LEVEL_0_3 {
             (spec.variables.0, spec.gives_up) = (None, false);
@@ -417,12 +415,6 @@ impl Plan {
         // Docker's clients send these two unasked.
         spec.docker_form = None;
         spec.platforms.clear();
-        if spec.max_concurrent.is_some() || !spec.template.container.resources.generic.is_empty() {
-            self.problems.push(message!(
-                "service {}: generic resources and a limit of concurrent tasks: {OLD_MANAGER}",
-                spec.name
-            ));
-        }
     }
 
     fn new_service(&mut self, mut spec: ServiceSpec, id: ServiceId, update: Option<UpdateStatus>) {

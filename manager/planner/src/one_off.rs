@@ -5,8 +5,8 @@ use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::validate;
 use api::message;
 use api::model::{
-    EndpointMode, HealthCheck, LEVEL_0_3, LogSettings, Meta, MountSource, NodeState, OneOff,
-    RestartCondition, RestartPolicy, Service, ServiceId, ServiceSpec, Task, TaskTemplate,
+    EndpointMode, Feature, Meta, MountSource, NodeState, OneOff, Service, ServiceId, ServiceSpec,
+    Task, TaskTemplate,
 };
 use api::proto::ExecStart;
 use api::state::{Op, State};
@@ -27,7 +27,7 @@ pub fn create(
     start: &ExecStart,
     id: ServiceId,
 ) -> Result<Service, Refusal> {
-    if state.level() < LEVEL_0_3 {
+    if Feature::ONE_OFF_COMMANDS.is_missing_at(state.level()) {
         return Err(Refusal::first(format!("one-off commands: {OLD_MANAGER}")));
     }
     let source = state.working_spec(service);

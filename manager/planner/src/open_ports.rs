@@ -1,7 +1,7 @@
 //! Settings that open or close the cluster's network: published ports, and subnets that containers may not reach. Pure.
 
 use crate::refusal::{OLD_MANAGER, Refusal};
-use api::model::{LEVEL_0_4, Message, Protocol, ServiceSpec};
+use api::model::{Feature, Message, Protocol, ServiceSpec};
 use api::state::{Op, State};
 use api::warning;
 use ipnet::Ipv4Net;
@@ -67,15 +67,12 @@ pub fn problem(state: &State, spec: &ServiceSpec) -> Option<String> {
         }
     }
     let mut nodes = state.nodes().values().map(|it| &it.description);
-    match nodes.find(|it| !it.version.is_empty() && it.level < LEVEL_0_4) {
-        Some(old) => Some(format!(
-            "service {name}: node {} would ignore x-allow and admit everyone; upgrade clusterd there first",
-            old.hostname
-        )),
-        None => {
-            (state.level() < LEVEL_0_4).then(|| format!("service {name}: x-allow: {OLD_MANAGER}"))
-        }
-    }
+    let old = nodes
+        .find(|node| !node.version.is_empty() && Feature::PORT_ACCESS.is_missing_at(node.level))?;
+    Some(format!(
+        "service {name}: node {} would ignore x-allow and admit everyone; upgrade clusterd there first",
+        old.hostname
+    ))
 }
 
 /// Returns a warning if a new list of closed subnets leaves out some of the old one.
@@ -96,7 +93,7 @@ pub fn opened(old: &[Ipv4Net], new: &[Ipv4Net]) -> Option<Message> {
 /// Reads the subnets that containers may not reach.
 pub fn closed_subnets(state: &State, texts: &[String]) -> Result<Vec<Ipv4Net>, Refusal> {
     let invalid = |text| Refusal::invalid(format!("--closed-subnet: {text}"));
-    if state.level() < LEVEL_0_4 {
+    if Feature::CLOSED_SUBNETS.is_missing_at(state.level()) {
         return Err(Refusal::first(format!("--closed-subnet: {OLD_MANAGER}")));
     }
     if texts.len() > SUBNETS_MAX {

@@ -3,7 +3,7 @@
 mod routes;
 
 use super::{Change, Control};
-use api::model::{Cluster, LEVEL_0_2, RouteSettings};
+use api::model::{Cluster, Feature, LEVEL_0_2, RouteSettings};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
     UpdateClusterRequest,
@@ -77,7 +77,7 @@ pub async fn update(
                 spec.docker_tuning.clone_from(tuning);
             }
             if let Some(name) = &request.name {
-                if state.level() < api::model::LEVEL_0_4 {
+                if Feature::CLUSTER_NAME.is_missing_at(state.level()) {
                     return Err(Refusal::first(OLD_MANAGER));
                 }
                 spec.name.clone_from(name);
@@ -91,7 +91,7 @@ pub async fn update(
                 {
                     return Err(Refusal::first(obstacle));
                 }
-                if state.level() < api::model::LEVEL_0_5 {
+                if Feature::ENCRYPTION.is_missing_at(state.level()) {
                     return Err(Refusal::first(OLD_MANAGER));
                 }
                 spec.encrypt = Some(wanted);

@@ -3,7 +3,7 @@
 use super::{Change, Control};
 use crate::dns::{CACHED_MAX_MS, Provider, Value};
 use api::message;
-use api::model::{DnsProvider, DnsZone, LEVEL_0_3, Message, is_in_zone};
+use api::model::{DnsProvider, DnsZone, Feature, Message, is_in_zone};
 use api::proto::{
     self, AddDnsZoneRequest, DnsZoneName, DnsZoneRow, Done, ListDnsZonesReply, ListDnsZonesRequest,
 };
@@ -29,7 +29,7 @@ fn host(text: &str) -> Result<String, String> {
 
 /// Returns the zone after a request.
 fn requested(state: &State, name: &str, request: &AddDnsZoneRequest) -> Result<DnsZone, Refusal> {
-    if state.level() < LEVEL_0_3 {
+    if Feature::DNS.is_missing_at(state.level()) {
         return Err(Refusal::first(format!("dns: {OLD_MANAGER}")));
     }
     let invalid = |text: &str| Refusal::invalid(format!("zone {name}: {text}"));

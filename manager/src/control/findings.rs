@@ -7,7 +7,7 @@ use crate::backup;
 use crate::leader::findings::{gather, linked};
 use api::findings::of_status;
 use api::message;
-use api::model::{Finding, FindingKind, LEVEL_0_5, data_title};
+use api::model::{Feature, Finding, FindingKind, data_title};
 use api::proto::{ClusterStatus, Done, Findings, ListFindingsRequest, VolumePlace};
 use api::state::State;
 use planner::findings::{acknowledged, backups, losses, of_workloads};
@@ -24,7 +24,9 @@ pub async fn list(control: &Control, _: ListFindingsRequest) -> Result<Findings,
 pub async fn acknowledge(control: &Control, request: VolumePlace) -> Result<Done, Status> {
     let change = control.change(
         |state, _| match acknowledged::changes(state, &request.name) {
-            _ if state.level() < LEVEL_0_5 => Err(Refusal::first(OLD_MANAGER.to_string())),
+            _ if Feature::ACKNOWLEDGE.is_missing_at(state.level()) => {
+                Err(Refusal::first(OLD_MANAGER.to_string()))
+            }
             ops if ops.is_empty() => Err(Refusal::not_found(message!(
                 "{} has no warning about a change", data_title(&request.name);
                 "to see all warnings: {command}" => status()

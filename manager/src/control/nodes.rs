@@ -2,7 +2,7 @@
 
 use super::{Change, Control, managers};
 use crate::statuses::propose_status;
-use api::model::{Availability, Cluster, LEVEL_0_2, Node, NodeId, NodeState, Role};
+use api::model::{Availability, Cluster, Feature, LEVEL_0_2, Node, NodeId, NodeState, Role};
 use api::proto::{
     self, ListNodesReply, ListNodesRequest, NodeRow, RemoveNodeReply, RemoveNodeRequest,
     UpdateNodeRequest,
@@ -101,7 +101,7 @@ pub fn check_given_up(state: &State, node: &Node) -> Result<(), Refusal> {
 /// Returns addresses for DNS in normal form.
 fn public_addresses(state: &State, texts: &[String]) -> Result<Vec<String>, Refusal> {
     const ADDRESSES_MAX: usize = 4;
-    if state.level() < api::model::LEVEL_0_3 {
+    if Feature::PUBLIC_ADDRESS.is_missing_at(state.level()) {
         return Err(Refusal::first(format!(
             "--public-addr: {}",
             planner::refusal::OLD_MANAGER

@@ -1,7 +1,7 @@
 //! Secrets and configs: list, create, label, remove. A secret's content is never returned.
 
 use super::{Change, Control};
-use api::model::{Command, LEVEL_0_2, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
+use api::model::{Command, Feature, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsReply, ListPayloadsRequest, PayloadData, PayloadRow,
     ReadConfigRequest, RemovePayloadReply, RemovePayloadRequest, UpdatePayloadRequest,
@@ -103,7 +103,7 @@ pub async fn create(
                     "use another name, or remove it first with {command}" => remove
                 )));
             }
-            if spec.is_template && state.level() < LEVEL_0_2 {
+            if spec.is_template && Feature::TEMPLATES.is_missing_at(state.level()) {
                 return Err(Refusal::first(format!("{key}: templates: {OLD_MANAGER}")));
             }
             let payload = Payload {

@@ -6,7 +6,7 @@ use crate::sources::{git, output};
 use crate::statuses::reason;
 use api::message;
 use api::model::{
-    Confidential, LEVEL_0_3, LEVEL_0_4, ServiceSpec, SourceSecrets, SourceSettings, StackSource,
+    Confidential, Feature, LEVEL_0_4, ServiceSpec, SourceSecrets, SourceSettings, StackSource,
     StackSpec,
 };
 use api::proto::control_client::ControlClient;
@@ -178,10 +178,10 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     }
     let change = control.change(|state, now| {
         let old = find(state, stack).ok();
-        if state.level() < LEVEL_0_3 {
+        if Feature::GIT_LINKS.is_missing_at(state.level()) {
             return Err(Refusal::first(format!("stack link: {OLD_MANAGER}")));
         }
-        if state.level() < LEVEL_0_4 && !settings.tag.is_empty() {
+        if Feature::GIT_TAGS.is_missing_at(state.level()) && !settings.tag.is_empty() {
             return Err(Refusal::first(format!("--tag: {OLD_MANAGER}")));
         }
         if old.is_none() && state.records::<StackSource>().count() >= SOURCES_MAX {

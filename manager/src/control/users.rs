@@ -2,7 +2,7 @@
 
 use super::logins::totp;
 use super::{Change, Control};
-use api::model::{Account, AccountRole, LEVEL_0_2, LEVEL_0_4, PasswordHash, Timestamp};
+use api::model::{Account, AccountRole, Feature, LEVEL_0_2, PasswordHash, Timestamp};
 use api::proto::{
     self, AddUserRequest, Done, ListUsersReply, ListUsersRequest, RemoveUserRequest,
     UpdateUserRequest, UserRow,
@@ -57,7 +57,7 @@ pub async fn update(control: &Control, mut request: UpdateUserRequest) -> Result
             let old = find(state, &request.name)?;
             let mut new = updated(old.content, &request, password.as_ref())?;
             if let Some(has_key) = request.totp {
-                if state.level() < LEVEL_0_4 {
+                if Feature::SECOND_FACTOR.is_missing_at(state.level()) {
                     return Err(Refusal::first(format!("--totp: {OLD_MANAGER}")));
                 }
                 (new.totp_key, new.totp_step) = (has_key.then(totp::new_key), 0);

@@ -1,7 +1,7 @@
 //! `x-backup` of a volume.
 
 use super::*;
-use api::model::{BackupKeep, BackupOptions, BackupPolicy, Schedule};
+use api::model::{BackupKeep, BackupOptions, BackupPolicy, Feature, Schedule};
 
 fn file(volume: &str) -> String {
     format!(
@@ -88,4 +88,23 @@ fn a_key_that_would_make_no_backup_gets_a_warning() {
     assert!(misspelled[0].contains("did you mean x-backup?"));
     let (_, misplaced) = taken(&web("x-backup: {to: a}"));
     assert!(misplaced[0].contains("write it below the volume"));
+}
+
+#[test]
+fn each_key_needs_the_level_of_its_release() {
+    for (keys, feature) in [
+        ("stop: true", Feature::VOLUME_POLICIES),
+        ("dump: pg_dump", Feature::DUMP_POLICY),
+        ("before_release: true", Feature::BEFORE_RELEASE),
+        (
+            "before_release: true, point_in_time: 7d",
+            Feature::POINT_IN_TIME,
+        ),
+        ("rehearse: '@weekly'", Feature::RESTORE_TESTS),
+        ("dump: pg_dump, load: psql", Feature::DUMP_LOADING),
+    ] {
+        let policy = format!("x-backup: {{to: offsite, schedule: '@daily', {keys}}}");
+        let (spec, _) = read_file(&file(&policy)).unwrap();
+        assert_eq!(spec.newest_feature(), Some(feature), "{keys}");
+    }
 }

@@ -25,7 +25,10 @@ fn a_schedule_makes_a_job_that_restarts_only_on_request() {
     let global = job("x-schedule: {cron: '0 ${TWO} * * *'}, mode: global").unwrap();
     assert_eq!(global.due_times().unwrap().cron, "0 2 * * *");
     assert_eq!((global.job, global.mode), (true, ServiceMode::Global));
-    assert_eq!(global.guards_setting(), Some("scheduled jobs"));
+    assert_eq!(
+        global.newest_feature(),
+        Some(api::model::Feature::SCHEDULED_JOBS)
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::commands::level;
 use crate::screen::remark;
 use anyhow::{Result, bail};
 use api::advice;
-use api::model::{Finding, LEVEL_0_5, Message, probe_round};
+use api::model::{Feature, Finding, Message, probe_round};
 use api::proto::{ClusterInfo, InspectClusterRequest, ListNodesRequest, UpdateClusterRequest};
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ pub async fn choose(client: &Client, wanted: bool) -> Result<()> {
 /// Switches, and prints the result. If the new path doesn't work, withdraws the choice, so that no switch comes as a
 /// surprise later.
 pub async fn switch(client: &Client, wanted: bool) -> Result<()> {
-    level::require(client, LEVEL_0_5, "--encrypt").await?;
+    level::require(client, Feature::ENCRYPTION).await?;
     let nodes = client
         .control()
         .list_nodes(ListNodesRequest::default())

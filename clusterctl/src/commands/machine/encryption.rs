@@ -6,7 +6,7 @@ use crate::commands::cluster::encryption::{choose, inspect, switch};
 use crate::commands::level;
 use anyhow::{Result, ensure};
 use api::message;
-use api::model::LEVEL_0_5;
+use api::model::Feature;
 
 #[derive(Debug, clap::Args)]
 pub struct EncryptArg {
@@ -51,7 +51,5 @@ pub async fn after_join(manager: &Client, named: usize) -> Result<()> {
 }
 
 async fn is_supported(manager: &Client) -> bool {
-    level::require(manager, LEVEL_0_5, "encryption")
-        .await
-        .is_ok()
+    level::require(manager, Feature::ENCRYPTION).await.is_ok()
 }

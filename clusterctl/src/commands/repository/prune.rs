@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::commands::level;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::{Context, Result};
-use api::model::{LEVEL_0_3, short_snapshot};
+use api::model::{Feature, short_snapshot};
 use api::proto::PruneRepositoryRequest;
 use serde::Serialize;
 
@@ -44,7 +44,7 @@ struct Row {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    level::require(client, LEVEL_0_3, "repository prune").await?;
+    level::require(client, Feature::REPOSITORY_PRUNE).await?;
     let request = PruneRepositoryRequest {
         name: args.name.clone(),
         snapshots: args.snapshot,

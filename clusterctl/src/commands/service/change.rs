@@ -6,7 +6,6 @@ use super::schedule::{self, ScheduleArgs};
 use super::settings::{Lists, Removals, Settings, name_for_update};
 use crate::client::Client;
 use crate::commands::deploy::check::warn;
-use crate::commands::deploy::check_setting;
 use crate::commands::{level, route, wait};
 use crate::credentials::RegistryAuthArg;
 use crate::output;
@@ -168,7 +167,7 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
         service.spec.template.restart.condition = RestartCondition::Any;
         service.spec.fit_to_schedule();
     }
-    check_level(client, &service.spec).await?;
+    level::require(client, service.spec.newest_feature()).await?;
     if service.networks.is_empty() && service.spec.template.network_mode.is_default() {
         create_default_network(client).await?;
         service
@@ -364,7 +363,7 @@ async fn change(
         let old = Service::try_from(old)?;
         let revision = old.meta.revision;
         let changed = edit(by_name(old.clone(), row.networks))?;
-        check_level(client, &changed.spec).await?;
+        level::require(client, changed.spec.newest_feature()).await?;
         let request = PutServiceRequest {
             service: Some((&changed).into()),
             at_revision: Some(revision),
@@ -414,14 +413,6 @@ impl Common {
             false => schedule::print_next_runs(client, &wait.filter).await,
         }
     }
-}
-
-/// Refuses settings that a leader of an earlier release would drop without an error.
-async fn check_level(client: &Client, spec: &api::model::ServiceSpec) -> Result<()> {
-    if spec.has_health_path() {
-        level::require(client, api::model::LEVEL_0_5, "health_path").await?;
-    }
-    check_setting(client, spec.guards_setting()).await
 }
 
 #[cfg(test)]

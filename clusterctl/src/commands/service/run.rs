@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::commands::{exec, level};
 use crate::{output, terminal};
 use anyhow::Result;
-use api::model::LEVEL_0_3;
+use api::model::Feature;
 use api::proto::ExecStart;
 use std::io::{IsTerminal, stdin, stdout};
 
@@ -42,7 +42,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
         let run = schedule::run(client, &args.service, args.detach, args.format.format);
         return run.await.map(|()| 0);
     }
-    level::require(client, LEVEL_0_3, "one-off commands").await?;
+    level::require(client, Feature::ONE_OFF_COMMANDS).await?;
     let start = ExecStart {
         target: args.service,
         args: args.command,

@@ -8,7 +8,7 @@ use crate::output::{self, Format, FormatArg};
 use crate::{follow, screen, time};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::convert::id_bytes;
-use api::model::{CloneStep, CopyId, LEVEL_0_5, Route, RouteSecret, StackClone};
+use api::model::{CloneStep, CopyId, Feature, Route, RouteSecret, StackClone};
 use api::proto::{CloneRow, CloneStackRequest, ListStacksRequest, RemoveStackRequest};
 use api::syntax::{duration, route};
 use api::{message, warning};
@@ -126,7 +126,7 @@ impl Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let (id, name) = (CopyId::random(), args.name.as_str());
     let request = args.request(id)?;
-    level::require(client, LEVEL_0_5, "stack clone").await?;
+    level::require(client, Feature::CLONES).await?;
     let create = async {
         let done = client.uploads().clone_stack(request).await?.into_inner();
         done.remarks().iter().for_each(screen::remark);

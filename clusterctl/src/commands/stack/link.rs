@@ -9,7 +9,7 @@ use crate::output;
 use crate::screen::remark;
 use crate::time::parse_interval_ms;
 use anyhow::{Context, Result, anyhow, ensure};
-use api::model::Command;
+use api::model::{Command, Feature};
 use api::proto::{Confidential, LinkStackRequest, SyncStackRequest};
 use api::warning;
 use std::io::{IsTerminal, stdin};
@@ -87,7 +87,7 @@ enum Renewal {
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let stack = &args.stack;
-    level::require(client, api::model::LEVEL_0_3, "stack link").await?;
+    level::require(client, Feature::GIT_LINKS).await?;
     let old = source::fetch(client, stack)
         .await?
         .pop()
@@ -99,7 +99,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let old = old.unwrap_or_default();
     let mut settings = old.settings;
     if args.tag.is_some() || !args.renew.is_empty() {
-        level::require(client, api::model::LEVEL_0_4, "--tag and --renew").await?;
+        level::require(client, Feature::GIT_TAGS).await?;
     }
     let is_given = |it: &Option<String>| it.as_ref().is_some_and(|it| it != "none");
     if is_given(&args.tag) || is_given(&args.branch) {

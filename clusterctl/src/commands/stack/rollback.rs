@@ -9,7 +9,7 @@ use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
 use crate::{screen, terminal, time};
 use anyhow::{Result, ensure};
-use api::model::{LEVEL, LEVEL_0_5, Message, RestoreSource, short_snapshot};
+use api::model::{Feature, LEVEL, Message, RestoreSource, short_snapshot};
 use api::proto::{DeployStackReply, RollbackStackRequest};
 
 /// Return the services, jobs and routes of a stack to an earlier release
@@ -76,7 +76,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .transpose()?,
     };
     if args.data {
-        level::require(client, LEVEL_0_5, "--data").await?;
+        level::require(client, Feature::ROLLBACK_WITH_DATA).await?;
         let asked = RollbackStackRequest {
             dry_run: true,
             ..request.clone()

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::commands::level;
 use crate::output;
 use anyhow::Result;
-use api::model::{LEVEL_0_5, data_title};
+use api::model::{Feature, data_title};
 
 /// End the warnings about an intended change of a volume
 #[derive(Debug, clap::Args)]
@@ -21,7 +21,7 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    level::require(client, LEVEL_0_5, "volume acknowledge").await?;
+    level::require(client, Feature::ACKNOWLEDGE).await?;
     let name = args.volume.trim_end_matches('/');
     let place = super::place(client, name.into(), None).await?;
     client.control().acknowledge_volume(place).await?;

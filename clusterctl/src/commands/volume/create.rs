@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::{names, output};
 use anyhow::Result;
+use api::model::Feature;
 use api::proto::CreateVolumeRequest;
 
 /// Create an empty volume, unless it exists
@@ -40,8 +41,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .collect::<Result<_>>()
     };
     let driver = api::model::plugin_driver(&args.driver);
-    let setting = (!driver.is_empty()).then_some("volume plugins");
-    crate::commands::deploy::check_setting(client, setting).await?;
+    if !driver.is_empty() {
+        crate::commands::level::require(client, Feature::VOLUME_PLUGINS).await?;
+    }
     let request = CreateVolumeRequest {
         driver,
         labels: pairs(&args.label)?,

@@ -5,7 +5,7 @@ use crate::commands::image::save;
 use crate::commands::level;
 use crate::output;
 use anyhow::{Context, Result, ensure};
-use api::model::LEVEL_0_3;
+use api::model::Feature;
 use api::proto::RestoreVolumeRequest;
 use std::io::{self, IsTerminal};
 
@@ -35,7 +35,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         !io::stdout().is_terminal(),
         "standard output is a terminal; redirect it, or pipe it into the database's client"
     );
-    level::require(client, LEVEL_0_3, "dumps").await?;
+    level::require(client, Feature::DUMPS).await?;
     let request = RestoreVolumeRequest {
         name: args.volume,
         repository: args.from.unwrap_or_default(),

@@ -8,7 +8,7 @@ use crate::{follow, time};
 use anyhow::{Context, Result, bail};
 use api::message;
 use api::model::{
-    Command, LATEST, LEVEL_0_5, Message, RestoreSource, bin_origin, kept_origin, short_snapshot,
+    Command, Feature, LATEST, Message, RestoreSource, bin_origin, kept_origin, short_snapshot,
     split_slot, unnamed_slot,
 };
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
@@ -86,7 +86,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         at => at.map(time::parse_restore_time).transpose()?,
     };
     if at.is_some() {
-        crate::commands::level::require(client, LEVEL_0_5, "--at").await?;
+        crate::commands::level::require(client, Feature::RESTORE_AT_TIME).await?;
     }
     let target = args.new_name.clone().unwrap_or_else(|| args.volume.clone());
     let place = super::place(client, target, args.node).await?;

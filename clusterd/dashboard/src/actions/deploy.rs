@@ -7,7 +7,7 @@ use crate::response::{self, Response};
 use crate::session::{Session, within};
 use crate::view::parts::{self, Tone};
 use crate::view::text;
-use api::model::{LEVEL_0_2, StackSpec};
+use api::model::StackSpec;
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, DeployStackRequest, GetStatusRequest, StackChange};
 use api::wire::Marked;
@@ -112,32 +112,16 @@ fn with_remarks(response: tonic::Response<DeployStackReply>) -> DeployStackReply
 
 /// Refuses settings that a leader of an earlier release would drop without an error.
 async fn check_level(session: &Session, spec: &StackSpec) -> Result<(), Status> {
-    let is_new = spec
-        .services
-        .values()
-        .any(|service| service.spec.guards_setting().is_some())
-        || spec.payloads.iter().any(|payload| payload.is_template)
-        || !spec.policies.is_empty();
-    let has_health_path = spec.services.values().any(|it| it.spec.has_health_path());
-    let level = if has_health_path {
-        api::model::LEVEL_0_5
-    } else {
-        LEVEL_0_2
+    let Some(feature) = spec.newest_feature() else {
+        return Ok(());
     };
-    if (is_new || has_health_path)
-        && session
-            .write()
-            .get_status(GetStatusRequest::default())
-            .await?
-            .get_ref()
-            .level
-            < level
-    {
-        return Err(Status::failed_precondition(
-            "the file has settings that a manager's release lacks; upgrade clusterd on all managers first",
-        ));
-    }
-    Ok(())
+    let status = session
+        .write()
+        .get_status(GetStatusRequest::default())
+        .await?;
+    feature
+        .require(status.get_ref().level)
+        .map_err(|missing| Status::failed_precondition(missing.to_string()))
 }
 
 /// Identifies a plan. The numbers of tasks are left out, because they change while tasks restart.

@@ -5,7 +5,7 @@ use super::settings;
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use api::convert;
-use api::model::ClusterSpec;
+use api::model::{ClusterSpec, Feature};
 use api::proto::{
     CaStatus, ClusterInfo, GetCaRequest, GetJoinTokensRequest, GetUnlockKeyRequest,
     InspectClusterRequest, UpdateClusterRequest,
@@ -80,7 +80,7 @@ pub(super) async fn update(api: &Api, mut request: Request) -> Result<Response> 
     let new_expiry = settings
         .cert_expiry_ms
         .filter(|ms| *ms != old.cert_expiry_ms);
-    super::refusals::check_level(api, new_expiry.map(|_| "NodeCertExpiry")).await?;
+    super::refusals::check_level(api, new_expiry.and(Some(Feature::CERTIFICATE_EXPIRY))).await?;
     let mut control = api.control();
     let change = UpdateClusterRequest {
         heartbeat_ms: settings.heartbeat_ms,

@@ -8,7 +8,7 @@ use super::values::invalid;
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use api::convert;
-use api::model::{PayloadId, PayloadKind, PayloadSpec};
+use api::model::{Feature, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsRequest, PayloadRow, ReadConfigRequest,
     RemovePayloadRequest, UpdatePayloadRequest,
@@ -156,7 +156,7 @@ fn read(kind: PayloadKind, body: docker::PayloadSpec) -> Result<PayloadSpec> {
 
 pub(super) async fn create(api: &Api, kind: PayloadKind, mut request: Request) -> Result<Response> {
     let spec = read(kind, request.json().await?)?;
-    super::refusals::check_level(api, spec.is_template.then_some("templates")).await?;
+    super::refusals::check_level(api, spec.is_template.then_some(Feature::TEMPLATES)).await?;
     let taken = of_manager(
         Code::AlreadyExists,
         format!("{} already exists", spec.key()),

@@ -1,6 +1,7 @@
 //! Errors that clients recognize by their text. Each begins with Docker's words.
 
 use crate::protocol::ApiError;
+use api::model::Feature;
 use http::StatusCode;
 use std::fmt::Display;
 use tonic::{Code, Status};
@@ -40,20 +41,20 @@ pub(super) fn missing(kind: impl Display, name: &str, status: Status) -> ApiErro
 }
 
 /// Refuses a setting while the cluster may have a leader of an earlier release, which would drop it without an error.
-pub(super) async fn check_level(api: &crate::Api, setting: Option<&str>) -> Result<(), ApiError> {
-    let Some(setting) = setting else {
+pub(super) async fn check_level(
+    api: &crate::Api,
+    feature: Option<Feature>,
+) -> Result<(), ApiError> {
+    let Some(feature) = feature else {
         return Ok(());
     };
     let status = api
         .control()
         .get_status(api::proto::GetStatusRequest {})
         .await?;
-    match status.get_ref().level < api::model::LEVEL_0_2 {
-        true => Err(ApiError::invalid(format!(
-            "{setting}: a manager runs an earlier version; upgrade clusterd on all managers first"
-        ))),
-        false => Ok(()),
-    }
+    feature
+        .require(status.get_ref().level)
+        .map_err(|missing| ApiError::invalid(missing.to_string()))
 }
 
 #[cfg(test)]

@@ -267,7 +267,7 @@ async fn put(
             problems.join("; ")
         )));
     }
-    refusals::check_level(api, spec.guards_setting()).await?;
+    refusals::check_level(api, spec.newest_feature()).await?;
     let taken = format!(
         "name conflicts with an existing object: service {} already exists",
         spec.name

@@ -6,9 +6,8 @@ use crate::deploy::Author;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::message;
 use api::model::{
-    ClonedVolume, ClusterVolume, CopyId, LEVEL_0_5, Message, NodeId, NodeState, Release,
-    ReleaseData, RestoreData, RestoreOwner, RestoreStep, StackClone, StackService, StackSpec,
-    Timestamp, VolumeRestore,
+    ClonedVolume, ClusterVolume, CopyId, Feature, LEVEL_0_5, NodeId, NodeState, Release,
+    RestoreData, RestoreOwner, StackClone, StackService, StackSpec, Timestamp,
 };
 use api::state::{Op, State};
 use scheduler::volumes::{observe, put};
@@ -37,7 +36,7 @@ pub fn check_level(state: &State) -> Result<(), Refusal> {
         Some(old) => Err(Refusal::first(
             message!("node {} runs a version without copies of stacks", old.hostname; "run {command}" => machine_upgrade()),
         )),
-        None if state.level() < LEVEL_0_5 => {
+        None if Feature::CLONES.is_missing_at(state.level()) => {
             Err(Refusal::first(format!("copies of stacks: {OLD_MANAGER}")))
         }
         None => Ok(()),

@@ -6,7 +6,7 @@ use crate::refusal::OLD_MANAGER;
 use api::content_template::reads_labels;
 use api::message;
 use api::model::{
-    Command, LEVEL_0_2, Meta, Payload, PayloadId, PayloadKey, PayloadKind, PayloadSpec, Route,
+    Command, Feature, Meta, Payload, PayloadId, PayloadKey, PayloadKind, PayloadSpec, Route,
     RouteSecret, ServiceSpec, StackService, StackSpec, Templating,
 };
 use api::state::Op;
@@ -88,7 +88,7 @@ impl Plan {
 
     fn payload(&mut self, wanted: &PayloadSpec, id: PayloadId) -> Option<PayloadId> {
         let key = wanted.key();
-        if wanted.is_template && self.state.level() < LEVEL_0_2 {
+        if wanted.is_template && Feature::TEMPLATES.is_missing_at(self.state.level()) {
             self.problems
                 .push(message!("{key}: templates: {OLD_MANAGER}"));
             return None;

@@ -4,7 +4,7 @@ use super::Plan;
 use crate::findings::backups;
 use crate::refusal::OLD_MANAGER;
 use api::message;
-use api::model::{KeptPolicy, LEVEL_0_2, StackSpec, VolumePolicy};
+use api::model::{KeptPolicy, StackSpec, VolumePolicy};
 use api::state::{Op, State};
 use scheduler::volumes::policies_of_stack;
 use std::collections::BTreeSet;
@@ -44,22 +44,10 @@ impl Plan {
         if spec.policies.is_empty() {
             return;
         }
-        if self.state.level() < LEVEL_0_2 {
-            let problem = format!("x-backup and x-standby: {OLD_MANAGER}");
-            return self.problems.push(problem.into());
-        }
         for (name, policy) in &spec.policies {
-            if policy.backup.as_ref().is_some_and(|it| it.before_release)
-                && self.state.level() < api::model::LEVEL_0_4
-            {
-                return self
-                    .problems
-                    .push(message!("before_release: {OLD_MANAGER}"));
-            }
-            if let Some(key) = policy.key_of_0_5()
-                && self.state.level() < api::model::LEVEL_0_5
-            {
-                return self.problems.push(message!("{key}: {OLD_MANAGER}"));
+            let feature = policy.newest_feature();
+            if feature.is_missing_at(self.state.level()) {
+                return self.problems.push(message!("{feature}: {OLD_MANAGER}"));
             }
             if policy.standby.is_some_and(|standby| !standby.is_valid()) {
                 let problem = format!("volume {name}: a number in x-standby is out of range");

@@ -7,7 +7,7 @@ use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, warnings};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::{lookup, volumes};
 use api::model::{
-    LEVEL_0_5, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult,
+    Feature, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult,
     RestoreSource, Route, ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus,
     is_folder, short_snapshot,
 };
@@ -47,7 +47,7 @@ pub fn rollback(
     plan.reply.restores = Some(release.number);
     let (name, point) = (request.stack, restore_point::of_rollback(state, release));
     let data = match request.with_data {
-        true if state.level() < LEVEL_0_5 => {
+        true if Feature::ROLLBACK_WITH_DATA.is_missing_at(state.level()) => {
             return Err(Refusal::first(format!("--data: {OLD_MANAGER}")));
         }
         true => request

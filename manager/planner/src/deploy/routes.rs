@@ -8,10 +8,9 @@ pub use conflicts::host_port_conflict;
 
 use super::{Ids, Plan};
 use crate::proxies::serving_nodes;
-use crate::refusal::OLD_MANAGER;
 use api::model::{
-    LEVEL_0_2, LEVEL_0_5, Message, NetworkAttachment, NetworkId, NetworkSpec, Protocol, Route,
-    Service, ServiceSpec, StackSpec,
+    LEVEL_0_5, Message, NetworkAttachment, NetworkId, NetworkSpec, Protocol, Route, Service,
+    ServiceSpec, StackSpec,
 };
 use api::state::{Op, State};
 use api::{advice, message, warning};
@@ -87,16 +86,6 @@ impl Plan {
         let name = spec.name.clone();
         let there = self.state.service_by_name(&name).cloned();
         let old: &[Route] = there.as_ref().map_or(&[], |there| &there.spec.routes);
-        if !spec.routes.is_empty() && self.state.level() < LEVEL_0_2 {
-            self.problems
-                .push(message!("service {name}: routes: {OLD_MANAGER}"));
-            return false;
-        }
-        if spec.has_health_path() && self.state.level() < LEVEL_0_5 {
-            self.problems
-                .push(message!("service {name}: health_path: {OLD_MANAGER}"));
-            return false;
-        }
         for secret in spec.routes.iter_mut().flat_map(Route::secrets_mut) {
             // A client that has read the service keeps its versions.
             if !old

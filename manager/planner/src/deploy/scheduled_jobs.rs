@@ -64,7 +64,7 @@ mod tests {
         assert!(
             refusal(&state)
                 .unwrap()
-                .contains("scheduled jobs: a manager runs an earlier version")
+                .contains("scheduled jobs: a manager of an earlier version")
         );
         apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
         assert_eq!(refusal(&state), None);

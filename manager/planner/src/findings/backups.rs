@@ -364,9 +364,6 @@ pub fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Message>, Vec<Message>
         };
         problems.extend(plugin_refusal(state, &name).map(|reason| reason.after("x-backup: ")));
         if !policy.options.dump.is_empty() {
-            if state.level() < LEVEL_0_3 {
-                problems.insert("dump in x-backup: a manager runs an earlier version; upgrade clusterd on all managers first".into());
-            }
             let writers = backups::writers(&observed, &name).into_iter();
             let data = writers.flat_map(|it| scheduler::volumes::SlotRef::new(it, 1).data());
             for other in

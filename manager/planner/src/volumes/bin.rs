@@ -3,7 +3,7 @@
 use crate::lookup;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    LEVEL_0_5, Message, Node, NodeId, Service, aside_origin, aside_time, bin_origin, split_slot,
+    Feature, Message, Node, NodeId, Service, aside_origin, aside_time, bin_origin, split_slot,
     unnamed_slot,
 };
 use api::state::State;
@@ -44,7 +44,7 @@ pub fn holder(state: &State, name: &str, named: &str) -> Result<NodeId, Refusal>
         all(state).filter(|(node, own)| *own == name && chosen.is_none_or(|id| id == node.id));
     let problem = match (found.next(), found.next()) {
         (Some((node, _)), None) => return Ok(node.id),
-        _ if state.level() < LEVEL_0_5 => {
+        _ if Feature::BIN.is_missing_at(state.level()) => {
             return Err(Refusal::first(format!("the bin: {OLD_MANAGER}")));
         }
         (Some(_), _) => format!("several nodes have {name}, so choose one with --node"),

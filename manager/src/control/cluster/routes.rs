@@ -3,8 +3,8 @@
 use crate::certificates;
 use crate::control::Control;
 use api::model::{
-    Command, Constraint, Issuer, LEVEL_0_2, LEVEL_0_3, Message, Node, Protocol, ROUTE_SUBNETS_MAX,
-    Route, RouteSettings, ServiceSpec,
+    Command, Constraint, Feature, Issuer, Message, Node, Protocol, ROUTE_SUBNETS_MAX, Route,
+    RouteSettings, ServiceSpec,
 };
 use api::proto::RouteSettingsChange;
 use api::state::{Op, State, Transaction};
@@ -72,7 +72,7 @@ pub(super) fn changed(
     state: &State,
     change: &RouteSettingsChange,
 ) -> Result<RouteSettings, Refusal> {
-    if state.level() < LEVEL_0_2 {
+    if Feature::ROUTES.is_missing_at(state.level()) {
         return Err(Refusal::first(format!("routes: {OLD_MANAGER}")));
     }
     let mut settings = state.route_settings().clone();
@@ -98,7 +98,7 @@ pub(super) fn bound_account(
     let Some(id) = &change.acme_eab_id else {
         return Ok(None);
     };
-    if state.level() < LEVEL_0_3 {
+    if Feature::PROXY_PROTOCOL_AND_EAB.is_missing_at(state.level()) {
         return Err(Refusal::first(format!("--acme-eab-id: {OLD_MANAGER}")));
     }
     let key = change.acme_eab_key.clone().unwrap_or_default().text;

@@ -12,11 +12,19 @@ use std::ops::{Deref, Range};
 pub(crate) const WARNING_LABEL: &str = "Warning: ";
 
 /// Refusal, remark or status for a user. It dereferences to its text, and is displayed with its label.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, Eq)]
 pub struct Message {
     text: String,
     /// `None` instead of the default, which most messages have.
     marks: Option<Box<Marks>>,
+    /// The message has arrived as a text without marks, and hasn't changed since.
+    is_unmarked_text: bool,
+}
+
+impl PartialEq for Message {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.marks == other.marks
+    }
 }
 
 /// The meaning of a message's text.
@@ -26,7 +34,7 @@ pub struct Marks {
     pub reason: Option<Reason>,
     /// In the order of the text. The cause is the text before the first.
     pub cures: Vec<CureMark>,
-    /// Place of the name of the volume or folder for which a task waits.
+    /// Place of the name of the volume or folder that a task needs.
     pub volume: Range<usize>,
 }
 
@@ -123,8 +131,17 @@ impl Message {
         };
         match marks.filter(fits) {
             Some(marks) => Self::from(text.split_off(label.len())).marked(|own| *own = marks),
-            None => earlier::read(&text),
+            None => Self {
+                is_unmarked_text: true,
+                ..earlier::read(&text)
+            },
         }
+    }
+
+    /// Returns true if the marks have to be sent with the text. A value that an earlier release has stored keeps its bytes.
+    #[must_use]
+    pub fn needs_marks(&self) -> bool {
+        !self.is_unmarked_text && *self != Self::default()
     }
 
     #[must_use]
@@ -146,6 +163,7 @@ impl Message {
     pub(crate) fn marked(mut self, change: impl FnOnce(&mut Marks)) -> Self {
         let mut marks = self.marks.take().map(|marks| *marks).unwrap_or_default();
         change(&mut marks);
+        self.is_unmarked_text = false;
         self.marks = (marks != Marks::default()).then(|| Box::new(marks));
         self
     }
@@ -173,6 +191,15 @@ impl Message {
     pub fn awaiting(self, volume: &str) -> Self {
         let place = self.cause().rfind(volume).map(|at| at..at + volume.len());
         self.marked(|marks| marks.volume = place.unwrap_or_default())
+    }
+
+    /// Returns the text by which a notice is recognised at the next deploy. The present state of its volume is no part of it.
+    #[must_use]
+    pub fn lasting_text(&self) -> &str {
+        if self.volume().is_empty() {
+            return &self.text;
+        }
+        &self.text[..self.marks().volume.end]
     }
 
     /// Returns the text before the cures.
@@ -292,6 +319,7 @@ impl Message {
         }
         let start = self.text.len();
         self.text += &next.text;
+        self.is_unmarked_text = false;
         let Some(added) = next.marks else {
             return self;
         };
@@ -356,7 +384,10 @@ impl Message {
 
 impl From<String> for Message {
     fn from(text: String) -> Self {
-        Self { text, marks: None }
+        Self {
+            text,
+            ..Self::default()
+        }
     }
 }
 

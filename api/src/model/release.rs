@@ -231,8 +231,7 @@ pub fn release_text(text: impl Into<Message>) -> Message {
 /// Returns the number by which a release remembers a notice.
 #[must_use]
 pub fn notice_digest(notice: &str) -> u64 {
-    // A notice may end with the present state, which makes it no new one.
-    let digest = Sha256::digest(notice.split(" (now ").next().unwrap_or(notice));
+    let digest = Sha256::digest(notice);
     let bytes = digest.iter().take(8);
     bytes.fold(0, |number, byte| number << 8 | u64::from(*byte))
 }

@@ -2,7 +2,7 @@
 
 use super::{ConvertError, FieldName, ProtoField};
 use crate::proto;
-use message::{Cost, Cure, CureMark, Marks, Message, Reason, earlier};
+use message::{Cost, Cure, CureMark, Marks, Message, Reason};
 
 /// One message or a list of them, for fields marked `#[proto(marked)]`.
 pub trait Marked {
@@ -34,9 +34,7 @@ impl Marked for Message {
             end: place(cure.clause.end),
             cost: cost_number(cure.cost),
         });
-        // So a value that an earlier release has stored keeps its bytes.
-        let is_needed = earlier::read(&self.wire_text()) != *self;
-        is_needed.then(|| proto::Marks {
+        self.needs_marks().then(|| proto::Marks {
             length: place(self.wire_text().len()),
             is_warning: marks.is_warning,
             reason: marks.reason.map(|reason| reason as u32),

@@ -13,6 +13,7 @@ mod message;
 pub mod port;
 #[cfg(test)]
 mod sample;
+mod stack_object;
 mod values;
 
 pub use api_derive::Proto;
@@ -24,3 +25,4 @@ pub(crate) use message::message_fields;
 pub use sample::Sample;
 #[cfg(test)]
 pub(crate) use sample::samples;
+pub use stack_object::StackObject;

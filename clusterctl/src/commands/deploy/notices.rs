@@ -28,7 +28,7 @@ impl Notices {
 
     /// Prints a notice unless it is known.
     pub fn print(&mut self, notice: &Message) {
-        if self.note(notice.as_ref()) {
+        if self.note(notice.lasting_text()) {
             screen::remark(notice);
         }
     }
@@ -49,7 +49,9 @@ impl Notices {
 
     /// Returns the digests of the notices so far, and of further ones.
     pub fn digests(&self, further: &[Message]) -> Vec<u64> {
-        let further = further.iter().map(|notice| notice_digest(notice.as_ref()));
+        let further = further
+            .iter()
+            .map(|notice| notice_digest(notice.lasting_text()));
         self.own.iter().copied().chain(further).collect()
     }
 

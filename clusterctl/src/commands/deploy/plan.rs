@@ -43,16 +43,23 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     if format == Format::Json {
         return output::json(&changes.iter().map(row).collect::<Vec<_>>());
     }
+    if !crate::screen::is_brief() {
+        return output::lines(&text(changes));
+    }
     // A person needs neither what stays nor the defaults of a new policy.
-    let is_default = |line: &str| {
-        line.starts_with("    + backup.") && (line.ends_with(": ") || line.ends_with(": false"))
-    };
-    let is_shown =
-        |line: &&String| !crate::screen::is_brief() || !(line.starts_with('=') || is_default(line));
-    text(changes)
-        .iter()
-        .filter(is_shown)
-        .try_for_each(output::line)
+    let mut shown = changes.to_vec();
+    shown.retain(|change| change.action() != Action::Unchanged);
+    for setting in shown.iter_mut().flat_map(|change| &mut change.settings) {
+        if is_backup_default(setting) {
+            setting.new = None;
+        }
+    }
+    output::lines(&diff(&shown))?;
+    output::line(summary(changes))
+}
+
+fn is_backup_default(change: &SettingChange) -> bool {
+    change.setting.starts_with("backup.") && matches!(change.new.as_deref(), Some("" | "false"))
 }
 
 /// Prints the differences between two releases, without a summary.
@@ -130,6 +137,11 @@ fn diff(changes: &[StackChange]) -> Vec<String> {
 /// Returns the diff with a summary.
 fn text(changes: &[StackChange]) -> Vec<String> {
     let mut lines = diff(changes);
+    lines.push(summary(changes));
+    lines
+}
+
+fn summary(changes: &[StackChange]) -> String {
     let counts = |wanted| {
         changes
             .iter()
@@ -137,18 +149,17 @@ fn text(changes: &[StackChange]) -> Vec<String> {
             .count()
     };
     let restarts: u32 = changes.iter().map(|change| change.tasks_restarted).sum();
-    lines.push(match changes.iter().all(|change| change.action() == Action::Unchanged) {
-        true => "Nothing would change.".into(),
-        false => format!(
-            "{} created, {} changed, {} removed, {} unchanged; {restarts} {} restart. Nothing was deployed.",
-            counts(Action::Created),
-            counts(Action::Changed),
-            counts(Action::Removed),
-            counts(Action::Unchanged),
-            plural(restarts, "task would", "tasks would"),
-        ),
-    });
-    lines
+    if counts(Action::Unchanged) == changes.len() {
+        return "Nothing would change.".into();
+    }
+    format!(
+        "{} created, {} changed, {} removed, {} unchanged; {restarts} {} restart. Nothing was deployed.",
+        counts(Action::Created),
+        counts(Action::Changed),
+        counts(Action::Removed),
+        counts(Action::Unchanged),
+        plural(restarts, "task would", "tasks would"),
+    )
 }
 
 #[cfg(test)]

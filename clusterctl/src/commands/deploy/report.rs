@@ -13,6 +13,7 @@ use api::model::{
     UpdateState,
 };
 use api::proto::{DeployStackReply, ListRoutesRequest, ListServicesRequest, ReleaseRow};
+use api::wire::StackObject;
 use std::time::Instant;
 
 /// Largest number of changed services that have a line each.
@@ -78,7 +79,8 @@ impl<'a> Report<'a> {
             ("updated", &done.updated),
             ("removed", &done.removed),
         ] {
-            for name in objects.iter().filter_map(|it| it.strip_prefix("service ")) {
+            let decoded = objects.iter().map(|entry| StackObject::from_wire(entry));
+            for StackObject { name, .. } in decoded.filter(|object| object.is_service()) {
                 rows.push((
                     name,
                     match (image(&self.before, name), image(after, name)) {
@@ -91,7 +93,7 @@ impl<'a> Report<'a> {
             let rest = few(objects
                 .iter()
                 .map(String::as_str)
-                .filter(|it| !it.starts_with("service ")));
+                .filter(|entry| !StackObject::from_wire(entry).is_service()));
             others.extend((!rest.is_empty()).then(|| format!("  Also {verb}: {rest}")));
         }
         let stack = self.stack;
@@ -114,7 +116,7 @@ impl<'a> Report<'a> {
         let same = done
             .unchanged
             .iter()
-            .filter(|it| it.starts_with("service "))
+            .filter(|entry| StackObject::from_wire(entry).is_service())
             .count();
         lines.extend((same > 0).then(|| {
             format!(

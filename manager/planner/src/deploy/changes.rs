@@ -9,6 +9,7 @@ use api::model::{
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, SettingChange, StackChange};
 use api::state::State;
+use api::wire::StackObject;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +82,7 @@ pub fn hide(settings: &mut [SettingChange], marks: &[VariableMarks; 2]) {
 
 /// Returns the change of an object, whose text is its kind and name: `service shop_web`.
 fn change(before: &State, after: &State, action: Action, text: &str) -> StackChange {
-    let (kind, name) = text.split_once(' ').unwrap_or(("", text));
+    let StackObject { kind, name } = StackObject::from_wire(text);
     let mut change = StackChange {
         kind: kind.into(),
         name: name.into(),

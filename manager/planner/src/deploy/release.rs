@@ -3,8 +3,8 @@
 use super::Plan;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
-    ReleaseResult, Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
+    LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleaseResult,
+    Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -52,7 +52,13 @@ impl Plan {
         if before.level() < LEVEL_0_3 {
             return Ok(());
         }
-        let own = self.reply.notes.iter().map(|note| notice_digest(note));
+        // Each deploy repeats the warnings.
+        let notes = self
+            .reply
+            .remarks()
+            .into_iter()
+            .filter(|note| !note.is_warning());
+        let own = notes.map(|note| notice_digest(note.lasting_text()));
         let notices = own.chain(author.notices.iter().copied());
         let notices = notices.take(NOTICES_MAX).collect();
         let newest = before.releases(stack).next().map(|it| it.content);

@@ -155,15 +155,15 @@ fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<M
         }
         _ => data_title(&data.name),
     };
-    let place = if nodes.is_empty() {
-        String::new()
-    } else {
-        format!(" (now {})", nodes.join(" or "))
-    };
-    Some(message!(
-        "service {}: each task stays on the node that has {title}{place}",
+    let note = message!(
+        "service {}: each task stays on the node that has {title}",
         service.spec.name
-    ))
+    );
+    if nodes.is_empty() {
+        return Some(note);
+    }
+    let place = format!("(now {})", nodes.join(" or "));
+    Some(note.awaiting(&data.name).joined(" ", place))
 }
 
 fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<Message> {

@@ -98,7 +98,7 @@ fn only_the_managers_assembly_imports_from_the_control_api() -> Result<()> {
     let files = String::from_utf8(found.stdout)?;
     assert_eq!(
         BTreeSet::from_iter(files.lines()),
-        BTreeSet::from(["./decisions.rs", "./leader_tasks.rs", "./manager.rs"])
+        BTreeSet::from(["./leader_tasks.rs", "./manager.rs"])
     );
     Ok(())
 }

@@ -4,5 +4,6 @@ mod architecture;
 mod blackbox;
 mod features;
 mod lab;
+mod layers;
 mod operate;
 mod release_check;

@@ -16,7 +16,7 @@ pub fn wait_for(
     mut condition: impl FnMut() -> Result<bool>,
 ) -> Result<()> {
     let end = Instant::now() + limit;
-    let mut pause = Duration::from_millis(2);
+    let mut pause = Duration::from_millis(5);
     loop {
         let outcome = condition();
         if matches!(outcome, Ok(true)) {
@@ -33,7 +33,8 @@ pub fn wait_for(
             );
         }
         thread::sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(50));
+        // Most conditions start programs, which take CPU time from the labs.
+        pause = (pause * 3 / 2).min(Duration::from_millis(250));
     }
 }
 

@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use nix::sys::signal::Signal;
 use std::future::pending;
 use std::io::{self, IsTerminal};
+use std::time::Duration;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
 };
@@ -69,14 +70,8 @@ impl Streams {
         let mut resized = signal(SignalKind::window_change())?;
         let sizes = async {
             loop {
-                let size = terminal::size();
-                if self.has_terminal && size.rows > 0 {
-                    // Fails if the process has ended.
-                    let _ = resize()
-                        .query("h", size.rows)
-                        .query("w", size.columns)
-                        .send()
-                        .await;
+                if self.has_terminal {
+                    send_size(&resize).await;
                 }
                 resized.recv().await;
             }
@@ -109,6 +104,25 @@ impl Streams {
             to.write_all(&buffer[..count]).await?;
         }
         Ok(())
+    }
+}
+
+/// Sends the size of the user's terminal. A lost request would leave the wrong size until the next change, so it is repeated.
+async fn send_size(resize: &impl Fn() -> Request) {
+    const ATTEMPTS: u32 = 5;
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    const PAUSE: Duration = Duration::from_millis(200);
+
+    for _ in 0..ATTEMPTS {
+        let size = terminal::size();
+        if size.rows == 0 {
+            return;
+        }
+        let request = resize().query("h", size.rows).query("w", size.columns);
+        if let Ok(Ok(_)) = tokio::time::timeout(TIMEOUT, request.send()).await {
+            return;
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }
 

@@ -56,6 +56,13 @@ fn the_invariants_of_standbys_find_their_bugs() {
 }
 
 #[test]
+fn a_network_that_fills_up_within_one_pass_lets_a_task_stop_first() {
+    let outcome = run::seed(1_798_791_217, &Without::default(), false);
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.excused.count(Exception::NoAddressForSuccessor) > 0);
+}
+
+#[test]
 fn a_seed_always_gives_the_same_run() {
     let runs = || {
         let outcome = run::seed(7, &Without::default(), false);

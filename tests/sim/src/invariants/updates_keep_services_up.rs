@@ -183,13 +183,19 @@ fn exception(state: &Cluster, ops: &[&Op], service: &Service, task: &Task) -> Op
         .and_then(|id| state.addresses(id))
         .into_iter()
         .flat_map(|it| it.values());
-    let is_crowded = holders.filter(|it| matches!(it, Holder::Task(_))).count() >= CROWDED;
+    let held_by_tasks = holders
+        .filter(|holder| matches!(holder, Holder::Task(_)))
+        .count();
+    let is_crowded = held_by_tasks >= CROWDED;
     let given = ops.iter().flat_map(|op| match op {
         Op::CreateTask(task) => &task.addresses[..],
         Op::AssignTask { addresses, .. } => &addresses[..],
         _ => &[],
     });
-    if is_crowded && held + given.filter(|it| Some(it.network) == small).count() >= SMALL_NETWORK {
+    let given = given
+        .filter(|address| Some(address.network) == small)
+        .count();
+    if held_by_tasks + given >= CROWDED && held + given >= SMALL_NETWORK {
         return Some(Exception::NoAddressForSuccessor);
     }
 

@@ -98,6 +98,7 @@ impl Plan {
             }
             release.data.clear();
         }
+        // For a release that prepares, only `self.preparation` is proposed. The rest then describes its switch for the reply.
         for record in earlier {
             self.push_first(put(&self.state, record));
         }

@@ -150,71 +150,48 @@ pub(super) fn as_file(state: &State, release: &Release, specs: Vec<ServiceSpec>)
 impl Plan {
     /// Returns the release with the work that comes before its switch, if there is any. The plan has its services.
     pub(super) fn preparing(&self, before: &State, release: &Release) -> Option<Release> {
-        let (after, stack) = (&self.state, release.stack.as_str());
-        let old = |spec: &ServiceSpec| before.service_by_name(&spec.name).map(AsRef::as_ref);
-        let is_up = |it: &&Service| {
-            before
-                .tasks_of_service(it.id)
-                .any(|task| before.is_ready(task))
-        };
-        let changed = Vec::from_iter(release.services.iter().filter(|spec| {
-            old(spec).is_none_or(|it| {
-                it.spec.template != spec.template
-                    || it.spec.ports != spec.ports
-                    || it.paused().is_some()
-            })
-        }));
-        let has_new_image = |spec: &&&ServiceSpec| {
-            let old = old(spec)
-                .filter(is_up)
-                .map(|it| &before.working_spec(it).template.container);
-            let new = &spec.template.container;
-            !spec.job
-                && old.is_some_and(|it| {
-                    (&it.image, &it.pinned_image) != (&new.image, &new.pinned_image)
-                })
-        };
-        let has_new_route = |spec: &&ServiceSpec| {
-            old(spec).is_some_and(|it| routes_to_try(before, it, spec).next().is_some())
-        };
+        let stack = release.stack.as_str();
+        let is_rollback = release.restores.is_some();
         let mut next = Release {
             phase: ReleasePhase::Preparing,
-            unfetched: changed
-                .iter()
-                .filter(has_new_image)
-                .map(|it| it.name.clone())
-                .collect(),
-            untried: release
-                .services
-                .iter()
-                .filter(has_new_route)
-                .map(|it| it.name.clone())
-                .collect(),
-            file: after
-                .stacks()
-                .get(stack)
-                .filter(|_| release.restores.is_none())
-                .map(|it| (**it).clone()),
             ..release.clone()
         };
-        // A rollback from a failed release must not wait: the site may be down, and the last good data has its backup.
-        let leaves_good = || {
-            before
-                .applied_releases(stack)
-                .next()
-                .is_some_and(|it| it.result == ReleaseResult::Succeeded)
-        };
-        if release.returns_data() {
-            next.stops = reaching_data(before, stack, &release.data);
-        } else if !changed.is_empty() && (release.restores.is_none() || leaves_good()) {
-            next.data = restore_point::needed(after, stack);
-            next.saves_data = release.restores.is_some();
+        if !is_rollback {
+            next.file = self.state.stacks().get(stack).map(|file| (**file).clone());
         }
+
+        let mut changed_count = 0;
+        for spec in &release.services {
+            let Some(old) = before.service_by_name(&spec.name) else {
+                changed_count += 1;
+                continue;
+            };
+            if gets_new_tasks(old, spec) {
+                changed_count += 1;
+                if needs_early_fetch(before, old, spec) {
+                    next.unfetched.push(spec.name.clone());
+                }
+            }
+            if routes_to_try(before, old, spec).next().is_some() {
+                next.untried.push(spec.name.clone());
+            }
+        }
+
+        // A rollback from a failed release must not wait: the site may be down, and the last good data has its backup.
+        let running = before.applied_releases(stack).next();
+        let may_wait = !is_rollback
+            || running.is_some_and(|running| running.result == ReleaseResult::Succeeded);
+        if release.returns_data() {
+            // It takes no restore point, because the nodes set the present data aside.
+            next.stops = reaching_data(before, stack, &release.data);
+        } else if changed_count > 0 && may_wait {
+            next.data = restore_point::needed(&self.state, stack);
+            next.saves_data = is_rollback;
+        }
+
         // The update of a single service fetches its image itself, before it stops a task.
-        let is_idle = (next.unfetched.is_empty() || changed.len() == 1)
-            && next.untried.is_empty()
-            && next.data.is_empty();
-        (!is_idle).then_some(next)
+        let fetches = changed_count > 1 && !next.unfetched.is_empty();
+        (fetches || !next.untried.is_empty() || !next.data.is_empty()).then_some(next)
     }
 
     /// Makes the transaction that stores a preparing release with its networks, secrets and configs, after the `earlier` records.
@@ -289,4 +266,18 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+fn gets_new_tasks(old: &Service, new: &ServiceSpec) -> bool {
+    old.spec.template != new.template || old.spec.ports != new.ports || old.paused().is_some()
+}
+
+/// Returns true if a service that is up gets another image.
+fn needs_early_fetch(state: &State, old: &Service, new: &ServiceSpec) -> bool {
+    let is_up = state
+        .tasks_of_service(old.id)
+        .any(|task| state.is_ready(task));
+    let running = &state.working_spec(old).template.container;
+    let next = &new.template.container;
+    is_up && !new.job && (running.image != next.image || running.pinned_image != next.pinned_image)
 }

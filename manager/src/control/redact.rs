@@ -2,6 +2,7 @@
 //! passwords. Names of variables and options stay.
 
 use super::Control;
+use api::model::is_folder;
 use api::proto::{
     self, BackupOptions, ContainerSpec, ListServicesReply, ListStacksReply, ListVolumesReply,
     MountOptions, ServiceSpec, TaskTemplate,
@@ -9,6 +10,7 @@ use api::proto::{
 use api::state::State;
 use rpc::auth::HIDDEN;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 pub fn service(control: &Control, mut service: proto::Service) -> proto::Service {
     if !control.principal.sees_values() {
@@ -37,11 +39,25 @@ pub fn stacks(control: &Control, mut reply: ListStacksReply) -> ListStacksReply 
 
 pub fn volumes(control: &Control, mut reply: ListVolumesReply) -> ListVolumesReply {
     if !control.principal.sees_values() {
+        // The option `device` of a volume makes its folder a row of its own.
+        let hidden = control.read_own(values);
+        reply.volumes.retain(|row| {
+            !row.volume
+                .iter()
+                .any(|volume| is_hidden_folder(&volume.name, &hidden))
+        });
         for volume in reply.volumes.iter_mut().flat_map(|row| &mut row.volume) {
             hide_options(&mut volume.options, &mut Vec::new());
         }
     }
     reply
+}
+
+fn is_hidden_folder(name: &str, hidden: &[String]) -> bool {
+    is_folder(name)
+        && hidden
+            .iter()
+            .any(|value| Path::new(value) == Path::new(name))
 }
 
 /// Returns all values that are hidden in the services and policies of a state.

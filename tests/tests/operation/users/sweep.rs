@@ -5,6 +5,7 @@ use super::{LIMIT, PLANTED, sh, user};
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use cluster_tests::blackbox::calls::channel;
+use cluster_tests::shell::Shell;
 use cluster_tests::{Node, wait_for};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
@@ -127,6 +128,7 @@ pub async fn every_call_and_page(node: Node<'_>, name: &str) -> Result<()> {
         node,
         "clusterctl cluster update --dashboard https://dash.test",
     )?;
+    deploy_hidden_folder(node)?;
     let (channel, is_limited) = (channel(node.socket()?), name == "lim");
     pages(node, name, is_limited)?;
     let (caller, mut admitted) = (Caller::log_in(node, name).await?, 0);
@@ -151,6 +153,17 @@ pub async fn every_call_and_page(node: Node<'_>, name: &str) -> Result<()> {
     .await?;
     ensure!(check(&text, "", false, "").is_err(), "{text}");
     Ok(())
+}
+
+/// Deploys a service whose data is in a folder that only a volume's options name.
+fn deploy_hidden_folder(node: Node<'_>) -> Result<()> {
+    let shell = Shell(node);
+    shell.ok(&format!("mkdir -p /srv/{PLANTED}"))?;
+    shell.deploy(&format!(
+        "services: {{files: {{<<: *idle, volumes: ['files:/files']}}}}
+volumes: {{files: {{driver_opts: {{type: none, o: bind, device: /srv/{PLANTED}}}}}}}"
+    ))?;
+    shell.prints_soon("c volume ls", &format!("/srv/{PLANTED}"))
 }
 
 fn pages(node: Node<'_>, name: &str, is_limited: bool) -> Result<()> {

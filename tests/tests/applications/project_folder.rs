@@ -16,7 +16,8 @@ fn short_names(one: Shell<'_>) -> Result<()> {
     one.prints_soon("cd below; c logs db", "ready")?;
     one.prints("c stack history; c stack ps", "notes_web.2")?;
     one.prints("cd /; c stack ps || echo code $?", "code 2")?;
-    one.fails("COMPOSE_PROJECT_NAME=other c logs db", "db")?;
+    // Unlike `db`, this name is never the beginning of an id.
+    one.fails("COMPOSE_PROJECT_NAME=other c logs web", "web")?;
     one.prints(
         "echo order | c exec db tee /data/a >/dev/null; c cp db.1:/data/a web; cat web",
         "order",

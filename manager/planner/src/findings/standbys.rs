@@ -16,7 +16,7 @@ use api::{message, warning};
 use scheduler::volumes::protection::{Obstacle, obstacles};
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
 use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A standby is overdue after this number of intervals and [`OVERDUE_MS`].
 const OVERDUE_INTERVALS: u64 = 3;
@@ -79,6 +79,13 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
             let is_separate = !data.is_template && !replicas_share(service, &data, users);
             if is_separate && spec.mode.replicas() > Some(1) {
                 notes.push(warning!("volume {name} gets no standby copy while replicas of service {} have their own copies", spec.name));
+            } else if let Some(split) = slot
+                .data()
+                .find(|data| is_used_on_several_nodes(state, &observed, &data.name))
+            {
+                notes.push(warning!(
+                    "volume {name} gets no standby copy while tasks use separate copies of volume {} on several nodes", split.name
+                ));
             }
             notes.extend(slot.data().filter(|data| is_folder(&data.name)).map(|data| {
                 warning!(
@@ -100,6 +107,28 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
         ));
     }
     notes
+}
+
+/// Returns true if tasks on several nodes mount a volume. The earlier tasks of an update count, because they may run on for long.
+fn is_used_on_several_nodes(state: &State, observed: &Observed<'_>, name: &str) -> bool {
+    let Some(volume) = observed.volumes.get(name) else {
+        return false;
+    };
+    let mut nodes = BTreeSet::new();
+    for (slot, node) in volume.homes() {
+        let Some(service) = state.service_by_name(api::model::split_slot(slot).0) else {
+            continue;
+        };
+        let spec_count = if service.proven.is_some() { 2 } else { 1 };
+        let mut mounted = service
+            .specs()
+            .take(spec_count)
+            .flat_map(|spec| spec.plain_volumes());
+        if mounted.any(|other| other == name) {
+            nodes.insert(node);
+        }
+    }
+    nodes.len() > 1
 }
 
 /// Returns the findings about standbys, failovers and copies that were set aside.

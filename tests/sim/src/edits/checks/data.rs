@@ -129,17 +129,15 @@ impl Expected {
                     (self.written.entry(token)).or_insert((service.clone(), path.clone(), since));
                 }
                 let key = (container.service_id, container.slot, path);
-                // A service that is leaving may start anew after the loss of a node. The lines about its removal still count.
-                let is_leaving = cluster
-                    .state
-                    .services()
-                    .get(&key.0)
-                    .is_some_and(|it| !cluster.state.stays(it));
-                let first = self
-                    .converged
-                    .get(&key.0)
-                    .filter(|_| is_leaving)
-                    .map_or(since, |it| *it);
+                // A task may start anew after a restore or the loss of a node, while a change or a removal of its service still waits.
+                // The lines about that change still count.
+                let awaits_change = cluster.state.services().get(&key.0).is_some_and(|service| {
+                    !cluster.state.stays(service) || !cluster.has_converged(service)
+                });
+                let first = match self.converged.get(&key.0) {
+                    Some(position) if awaits_change => *position,
+                    _ => since,
+                };
                 let since = self.held.get(&key).map_or(first, |it| it.since);
                 let mut all = cluster.containers.values().flat_map(|it| &it.mounts);
                 let held = Held {

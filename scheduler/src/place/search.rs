@@ -7,7 +7,7 @@ use super::needs::Needs;
 use super::refusal::Refusals;
 use super::spread::{Candidate, Spread};
 use crate::orchestrate::{Outgoing, TaskRequest};
-use crate::view::{ServiceTasks, is_live};
+use crate::view::{Condition, ServiceTasks, is_live};
 use crate::volumes::SlotRef;
 use api::model::NodeId;
 
@@ -184,9 +184,40 @@ impl<'v, 'a> Placer<'v, 'a> {
                     .chunks(1)
                     .chain([&near[..]])
                     .find_map(|nodes| self.best(needs, nodes));
-                found.or_else(|| self.find_any(search, &request.attempt.rejected_by))
+                found.or_else(|| {
+                    let mut avoided = self.cut_off_from_slot(search, request.slot);
+                    avoided.extend(&request.attempt.rejected_by);
+                    self.find_any(search, &avoided)
+                })
             }
         }
+    }
+
+    /// Returns the nodes that exchange no packets with the node on which a slot ran last. Its clients would lose it there.
+    fn cut_off_from_slot(&self, search: &Search<'v, 'a>, slot: u32) -> Vec<u32> {
+        let nodes = self.view.nodes.iter().map(|view| view.node);
+        if nodes
+            .clone()
+            .all(|node| node.description.packets_lost_from.is_empty())
+        {
+            return Vec::new();
+        }
+        let last = search
+            .tasks
+            .tasks
+            .iter()
+            .find(|view| view.task.slot == slot && view.task.has_started());
+        let home = last
+            .filter(|view| view.condition == Some(Condition::Ready))
+            .and_then(|view| self.view.nodes.get(view.node? as usize));
+        let Some(home) = home.map(|view| view.node) else {
+            return Vec::new();
+        };
+        let cut_off = nodes.zip(0..).filter(|(node, _)| {
+            node.description.packets_lost_from.contains(&home.addr)
+                || home.description.packets_lost_from.contains(&node.addr)
+        });
+        cut_off.map(|(_, index)| index).collect()
     }
 
     /// Returns the best of a few nodes, or none if none fits.

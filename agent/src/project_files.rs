@@ -107,9 +107,12 @@ impl ProjectFiles {
 
     /// Creates the project files that this node lacks, and points the mounts at them. Returns the targets at which the
     /// container may write to a single file, which other nodes don't see.
+    ///
+    /// A path whose content has one of the `later` digests counts as missing: the task's release had other files.
     pub async fn provide(
         &self,
         mounts: &mut [Mount],
+        later: &[String],
         volumes: &Volumes,
     ) -> Result<Vec<String>, Status> {
         let mut binds: Vec<_> = mounts
@@ -129,7 +132,13 @@ impl ProjectFiles {
             let is_data = mount.project_kind().is_data();
             written.extend((!is_data && !mount.read_only).then(|| mount.target.clone()));
             let probed = path.clone();
-            if blocking(move || Ok::<_, Status>(node_has(&probed, is_data))).await? {
+            let later = later.to_vec();
+            let uses_own = blocking(move || {
+                Ok::<_, Status>(
+                    node_has(&probed, is_data) && (is_data || !has_digest(&probed, &later)),
+                )
+            });
+            if uses_own.await? {
                 continue;
             }
             let mut place = PathBuf::from(&path);
@@ -167,6 +176,23 @@ fn node_has(path: &String, is_data: bool) -> bool {
             || matches!(xattr::get(path, UNPACKED), Ok(Some(_)))
     };
     Path::new(path).exists() && (is_data || !is_left_over())
+}
+
+/// Returns true if a deploy of a path would upload one of these digests.
+fn has_digest(path: &str, digests: &[String]) -> bool {
+    !digests.is_empty()
+        && [archive::Owners::Neutral, archive::Owners::Kept]
+            .into_iter()
+            .any(|owners| digest_of(path, owners).is_ok_and(|digest| digests.contains(&digest)))
+}
+
+fn digest_of(path: &str, owners: archive::Owners) -> io::Result<String> {
+    let (reader, writer) = io::pipe()?;
+    std::thread::scope(|scope| {
+        // After an error the archive is incomplete, so its digest matches none.
+        scope.spawn(move || archive::pack_portable(Path::new(path), PROJECT_ROOT, owners, writer));
+        archive::digest(BufReader::new(reader.take(PROJECT_BYTES_MAX)))
+    })
 }
 
 pub(crate) fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {

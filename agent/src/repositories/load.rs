@@ -59,7 +59,7 @@ pub(super) async fn run(
         .map_err(refused)?;
     Box::pin(
         node.project_files
-            .provide(&mut template.container.mounts, &node.volumes),
+            .provide(&mut template.container.mounts, &[], &node.volumes),
     )
     .await?;
     let payloads =

@@ -22,6 +22,8 @@ pub(crate) struct AssignedTask {
     pub is_on_trial: bool,
     /// Routes that a new task must serve before it is ready.
     pub awaited_routes: Vec<api::proto::RouteBackend>,
+    /// Digests of the project files of later releases, which this task must not get.
+    pub later_files: Vec<String>,
     /// False once the service or its stack is removed.
     pub keeps_logs: bool,
     /// Address on the link to this node, once the task is attached. Clones share it.
@@ -64,6 +66,7 @@ impl AssignedTask {
             is_awaited: sent.is_awaited,
             has_dependencies: sent.has_dependencies,
             is_on_trial: sent.is_on_trial,
+            later_files: sent.later_files.clone(),
             awaited_routes: sent.awaited_routes.clone(),
             keeps_logs: sent.keeps_logs,
             link_addr: Default::default(),

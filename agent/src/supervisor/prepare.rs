@@ -72,7 +72,12 @@ pub(super) async fn prefetch(
     let mut spec = assigned.template.container.clone();
     container::replace_placeholders(&mut spec, &assigned.task, &node.hostname)?;
     let fetch = async {
-        Box::pin(node.project_files.provide(&mut spec.mounts, &node.volumes)).await?;
+        Box::pin(node.project_files.provide(
+            &mut spec.mounts,
+            &assigned.later_files,
+            &node.volumes,
+        ))
+        .await?;
         image_for(&node.images, &spec, assigned.task.id).await?;
         Ok(())
     };
@@ -96,7 +101,7 @@ pub(super) async fn prepare(
     container::replace_placeholders(spec, &assigned.task, &node.hostname)?;
     let written_copies = tokio::select! {
         // Boxed, because the future is large and each task's driver would contain it.
-        targets = Box::pin(node.project_files.provide(&mut spec.mounts, &node.volumes)) => targets?,
+        targets = Box::pin(node.project_files.provide(&mut spec.mounts, &assigned.later_files, &node.volumes)) => targets?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
     let assigned = &assigned;

@@ -168,6 +168,34 @@ impl State {
         Some(found.number)
     }
 
+    /// Returns the digests of the project files by which later deploys have replaced those of a template.
+    #[must_use]
+    pub fn later_project_files(&self, service: &Service, template: &TaskTemplate) -> Vec<String> {
+        let own: Vec<&str> = template.project_digests().collect();
+        let mut later = Vec::new();
+        let releases = service
+            .spec
+            .stack
+            .iter()
+            .flat_map(|stack| self.applied_releases(stack));
+        for deploy in releases.filter(|release| release.restores.is_none()) {
+            let Some(spec) = deploy.service(&service.spec.name) else {
+                continue;
+            };
+            let deployed: Vec<&str> = spec.template.project_digests().collect();
+            if own.iter().all(|digest| deployed.contains(digest)) {
+                break;
+            }
+            later.extend(
+                deployed
+                    .into_iter()
+                    .filter(|digest| !own.contains(digest))
+                    .map(String::from),
+            );
+        }
+        later
+    }
+
     /// Returns the entry of a service that runs only until its stack's newest release has worked.
     #[must_use]
     pub fn leaving(&self, service: &Service) -> Option<&Leaving> {

@@ -495,6 +495,17 @@ impl Plan {
             spec.template.force = there.spec.template.force + 1;
             keep_proven_tasks(there, &mut spec);
         }
+        // After a rollback, its tasks may have copies of the project files. New ones mount the node's own files again.
+        if self.resumes
+            && !spec.job
+            && spec.template == there.spec.template
+            && !self
+                .state
+                .later_project_files(there, &spec.template)
+                .is_empty()
+        {
+            spec.template.force += 1;
+        }
         let is_other = |wanted: &TaskAddress| {
             there
                 .vips

@@ -61,6 +61,9 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
         is_on_trial,
         awaited_routes,
+        later_files: service
+            .map(|service| state.later_project_files(service, template))
+            .unwrap_or_default(),
         keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
     })
 }

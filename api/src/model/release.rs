@@ -67,6 +67,8 @@ pub struct Release {
     pub stops: Vec<String>,
     /// `data` is its own restore point, although it is a rollback.
     pub saves_data: bool,
+    /// Migrations of an earlier release that finish before this one begins. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    pub running_jobs: Vec<String>,
 }
 
 /// Everything that a rollback needs to bring a removed stack back. Needs [`LEVEL_0_5`](super::LEVEL_0_5).

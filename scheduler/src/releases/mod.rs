@@ -44,6 +44,10 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Ti
     for release in current(state).filter(|release| release.is_open()) {
         let event = if release.is_applied() {
             event_of_services(state, release, now, &mut times)
+        } else if !release.running_jobs.is_empty() {
+            steps::running_jobs(state, &release.stack)
+                .is_empty()
+                .then_some(Event::JobsEnded)
         } else {
             data_switch::event(state, release)
         };

@@ -1,6 +1,6 @@
 //! The steps of a release that need work by the leader.
 
-use api::model::{Release, ReleasePhase, Route, Service, ServiceSpec, Task};
+use api::model::{Command, Release, ReleasePhase, Route, Service, ServiceSpec, Task};
 use api::state::State;
 
 /// Work for a release. A step can be repeated, so a new leader begins it again.
@@ -29,7 +29,7 @@ pub fn next(release: &Release) -> Option<Step> {
         _ if release.is_final => None,
         // The services that it removes wait for this, also after a change by hand.
         ReleasePhase::Switching | ReleasePhase::Watching => trial,
-        _ if !release.is_open() => None,
+        _ if !release.is_open() || !release.running_jobs.is_empty() => None,
         ReleasePhase::Restoring => {
             (release.data.iter().all(|it| it.restored.is_some())).then_some(Step::Switch)
         }
@@ -63,6 +63,18 @@ pub fn routes_to_try<'a>(
         .flat_map(|served| next.routes_beyond(served))
 }
 
+/// Returns the running jobs of a stack that its services wait for. A migration that is killed may be left half done.
+#[must_use]
+pub fn running_jobs(state: &State, stack: &str) -> Vec<String> {
+    let jobs = state.services_of_stack(stack).filter(|job| {
+        state.is_awaited_job(job)
+            && state
+                .tasks_of_service(job.id)
+                .any(|task| state.is_ready(task) || task.is_starting())
+    });
+    jobs.map(|job| job.spec.name.clone()).collect()
+}
+
 /// Returns a description of the leader's present work; empty if it only waits for tasks.
 #[must_use]
 pub fn activity(release: &Release) -> String {
@@ -70,6 +82,13 @@ pub fn activity(release: &Release) -> String {
     let volumes = || api::text::few(open.map(|it| it.volume.as_str()));
     match (next(release), release.phase) {
         _ if !release.is_open() || release.is_applied() => String::new(),
+        _ if !release.running_jobs.is_empty() => {
+            let job = &release.running_jobs[0];
+            format!(
+                "waiting for the running job {job}; if it hangs, end it with {}",
+                Command::service_scale(job, 0)
+            )
+        }
         (Some(Step::Fetch(service)), _) => format!("fetching the image of {service}"),
         (Some(Step::TryRoutes), _) => "trying the changed routes".into(),
         (Some(Step::Save(at)), _) => format!("backing up {}", release.data[at].volume),

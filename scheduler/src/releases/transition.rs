@@ -5,7 +5,7 @@
 //!   preparing ─────────────── Switched ────────────────► switching ─ ServicesReady, Worked ─► watching
 //!       └─ DataDownloaded ─► restoring ─ Switched ──────────┘
 //!
-//!   Progress within a phase: ImageFetched, DataSaved, DataRestored, RoutesTried, ServicesStarting, ServiceTroubled
+//!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, ServicesStarting, ServiceTroubled
 //!
 //! RESULT
 //!   deploying ─┬─ Worked, ReplacedAfterWorking ──────────────────────────────► succeeded
@@ -35,6 +35,8 @@ const QUICK_START_MS: u64 = 2_000;
 /// Something that has happened to a release.
 #[derive(Debug)]
 pub enum Event {
+    /// The jobs in [`Release::running_jobs`] have ended.
+    JobsEnded,
     /// A node has the image of the first service in [`Release::unfetched`].
     ImageFetched,
     /// The restore point has grown to this list.
@@ -110,6 +112,7 @@ pub struct ClosedRoute {
 pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
     let mut next = release.clone();
     match event {
+        Event::JobsEnded => next.running_jobs.clear(),
         Event::ImageFetched => {
             set_result(&mut next, ReleaseResult::Deploying);
             next.unfetched = release.unfetched.iter().skip(1).cloned().collect();

@@ -5,11 +5,11 @@ use super::release::put;
 use crate::refusal::Refusal;
 use crate::restore;
 use api::model::{
-    RecordContent, Release, ReleasePhase, ReleaseResult, RestoreOwner, Service, ServiceId,
-    ServiceSpec, StackService, StackSpec, Timestamp,
+    LEVEL_0_6, RecordContent, Release, ReleasePhase, ReleaseResult, RestoreOwner, Service,
+    ServiceId, ServiceSpec, StackService, StackSpec, Timestamp,
 };
 use api::state::{Op, State, Transaction};
-use scheduler::releases::steps::routes_to_try;
+use scheduler::releases::steps::{routes_to_try, running_jobs};
 use scheduler::releases::{Event, reaching_data, restore_point, transition};
 use scheduler::volumes::{self, observe, restores};
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,6 +158,9 @@ impl Plan {
         };
         if !is_rollback {
             next.file = self.state.stacks().get(stack).map(|file| (**file).clone());
+            if before.level() >= LEVEL_0_6 && !self.is_new {
+                next.running_jobs = running_jobs(before, stack);
+            }
         }
 
         let mut changed_count = 0;
@@ -191,7 +194,11 @@ impl Plan {
 
         // The update of a single service fetches its image itself, before it stops a task.
         let fetches = changed_count > 1 && !next.unfetched.is_empty();
-        (fetches || !next.untried.is_empty() || !next.data.is_empty()).then_some(next)
+        (fetches
+            || !next.running_jobs.is_empty()
+            || !next.untried.is_empty()
+            || !next.data.is_empty())
+        .then_some(next)
     }
 
     /// Makes the transaction that stores a preparing release with its networks, secrets and configs, after the `earlier` records.

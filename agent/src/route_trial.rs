@@ -56,14 +56,19 @@ async fn try_one(node: &NodeContext, backend: RouteBackend, lists: bool) -> Opti
     })
 }
 
+/// Returns the request for a page.
+pub(crate) fn probe_of(page: &HealthPath) -> Probe<'_> {
+    Probe {
+        path: &page.path,
+        host: &page.host,
+        is_https: page.is_https,
+        has_tls: page.task_https,
+    }
+}
+
 /// Requests a health path, and returns the reason if that fails.
 async fn failure(health: &HealthPath, stream: io::Result<TcpStream>) -> Option<String> {
-    let probe = Probe {
-        path: &health.path,
-        host: &health.host,
-        is_https: health.is_https,
-        has_tls: health.task_https,
-    };
+    let probe = probe_of(health);
     let status = tokio::time::timeout(RESPONSE_TIMEOUT, async { probe.status(stream?).await });
     let result = match status.await {
         Ok(Ok(200..400)) => return None,

@@ -88,6 +88,20 @@ impl agent_server::Agent for Scripted {
         Err(Status::unimplemented("not part of this script"))
     }
 
+    async fn probe_task(
+        &self,
+        _: Request<api::proto::ProbeTaskRequest>,
+    ) -> Result<Response<api::proto::ProbeTaskReply>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
+    async fn compare_task_data(
+        &self,
+        _: Request<api::proto::CompareTaskDataRequest>,
+    ) -> Result<Response<api::proto::CompareTaskDataReply>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
     async fn read_proxy_log(
         &self,
         _: Request<ProxyLogRequest>,

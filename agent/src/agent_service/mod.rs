@@ -4,6 +4,7 @@
 mod attach;
 mod exec;
 mod logs;
+mod probe;
 mod proxy;
 mod volumes;
 
@@ -13,8 +14,9 @@ use crate::node_context::NodeContext;
 use api::Streaming;
 use api::log_filter::FILTERED_HEADER;
 use api::proto::{
-    AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
-    ExecOutput, InspectProxyRequest, ListLogsReply, ListLogsRequest, LogRecord, ProxyLog,
+    AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest,
+    CompareTaskDataReply, CompareTaskDataRequest, ExecInput, ExecOutput, InspectProxyRequest,
+    ListLogsReply, ListLogsRequest, LogRecord, ProbeTaskReply, ProbeTaskRequest, ProxyLog,
     ProxyLogRequest, ProxyState, RemoveVolumeReply, TryPortsReply, TryPortsRequest, agent_server,
 };
 use std::pin::Pin;
@@ -99,6 +101,24 @@ impl agent_server::Agent for AgentService {
         let closed =
             crate::route_trial::try_all(&self.node, request.into_inner().backends, true).await;
         Ok(Response::new(TryPortsReply { closed }))
+    }
+
+    async fn probe_task(
+        &self,
+        request: Request<ProbeTaskRequest>,
+    ) -> Result<Response<ProbeTaskReply>, Status> {
+        probe::probe(&self.node, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn compare_task_data(
+        &self,
+        request: Request<CompareTaskDataRequest>,
+    ) -> Result<Response<CompareTaskDataReply>, Status> {
+        probe::compare_data(&self.node, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn read_proxy_log(

@@ -21,11 +21,25 @@ use std::time::{Duration, Instant};
 /// Longest time by which a stamp delays a start.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Stamp {
     sources: Vec<PathBuf>,
     files: Files,
+    #[serde(default)]
+    parts: Vec<Part>,
 }
+
+/// The share of one mount in a stamp.
+#[derive(Serialize, Deserialize)]
+struct Part {
+    /// Path in the container.
+    target: String,
+    source: PathBuf,
+    digest: [u8; 32],
+}
+
+/// Paths of this node, by their paths in a container.
+type Sources = BTreeMap<String, PathBuf>;
 
 /// A service, and the revision of its template.
 type Revision = (ServiceId, u64);
@@ -38,7 +52,7 @@ pub(super) fn sources(
     template: &TaskTemplate,
     unnamed: &[String],
     config: &runtime::oci::Spec,
-) -> Option<Vec<PathBuf>> {
+) -> Option<Sources> {
     let data = || {
         template
             .container
@@ -66,7 +80,7 @@ pub(super) fn sources(
     data()
         .map(|it| &it.target)
         .chain(unnamed)
-        .map(source)
+        .map(|target| Some((target.clone(), source(target)?)))
         .collect()
 }
 
@@ -79,14 +93,50 @@ pub(super) fn may_mount(config: &runtime::oci::Spec) -> bool {
 }
 
 /// Stores the stamp before a start, and returns the watch for the container. Blocks.
-pub(super) fn take(dir: &TaskDir, revision: Revision, sources: Vec<PathBuf>) -> Option<WriteWatch> {
-    let files = list(&sources, TIME_MAX, |_, _| {})?;
-    let stamp = Stamp { sources, files };
+pub(super) fn take(dir: &TaskDir, revision: Revision, sources: Sources) -> Option<WriteWatch> {
+    let start = Instant::now();
+    let mut stamp = Stamp::default();
+    for (target, source) in sources {
+        let time_left = TIME_MAX.saturating_sub(start.elapsed());
+        let files = list(std::slice::from_ref(&source), time_left, |_, _| {})?;
+        stamp.sources.push(source.clone());
+        stamp.parts.push(Part {
+            target,
+            source,
+            digest: digest(&files),
+        });
+        stamp.files.extend(files);
+    }
     fs::write(dir.data_stamp(revision), serde_json::to_vec(&stamp).ok()?).ok()?;
     Some(WriteWatch {
         sources: stamp.sources,
         marker: dir.no_writes_marker(),
     })
+}
+
+fn digest(files: &Files) -> [u8; 32] {
+    Sha256::digest(format!("{files:?}")).into()
+}
+
+fn read(path: &Path) -> Option<Stamp> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+/// Returns the paths in a task's container at which no file has changed since its start. The task may still run. Blocks.
+pub(crate) fn unchanged_paths(dir: &TaskDir, revision: Revision) -> Vec<String> {
+    let Some(stamp) = read(&dir.data_stamp(revision)) else {
+        let concluded = read(&dir.unchanged_marker()).unwrap_or_default();
+        return concluded
+            .parts
+            .into_iter()
+            .map(|part| part.target)
+            .collect();
+    };
+    let unchanged = stamp.parts.into_iter().filter(|part| {
+        let files = list(std::slice::from_ref(&part.source), 2 * TIME_MAX, |_, _| {});
+        files.is_some_and(|files| digest(&files) == part.digest)
+    });
+    unchanged.map(|part| part.target).collect()
 }
 
 /// Marks a task that has ended if it has changed no data.
@@ -98,7 +148,7 @@ pub(super) async fn conclude(dir: TaskDir, revision: Revision) {
 }
 
 fn compare(dir: &TaskDir, revision: Revision) -> Option<()> {
-    let stamp: Stamp = serde_json::from_slice(&fs::read(dir.data_stamp(revision)).ok()?).ok()?;
+    let stamp = read(&dir.data_stamp(revision))?;
     let mut are_new_files_written = true;
     let files = list(&stamp.sources, 5 * TIME_MAX, |key, meta| {
         are_new_files_written &= stamp.files.contains_key(&key)
@@ -176,7 +226,12 @@ mod tests {
             take(
                 &dir(n),
                 revision,
-                vec![data.clone(), data.join("a"), data.clone()],
+                [
+                    ("/1".into(), data.clone()),
+                    ("/2".into(), data.join("a")),
+                    ("/3".into(), data.clone()),
+                ]
+                .into(),
             )
             .unwrap();
         }
@@ -219,5 +274,23 @@ mod tests {
         ] {
             assert!(!is_unchanged(script, false, 1), "{script}");
         }
+    }
+
+    #[test]
+    fn each_mount_of_a_running_task_is_compared_by_itself() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = TaskDir::new(root.path(), TaskId(1));
+        let revision = (ServiceId(1), 2);
+        let sources =
+            Sources::from(["logs", "rows"].map(|name| (name.to_owned(), root.path().join(name))));
+        fs::create_dir(dir.path()).unwrap();
+        for source in sources.values() {
+            fs::create_dir(source).unwrap();
+        }
+        assert!(unchanged_paths(&dir, revision).is_empty());
+
+        take(&dir, revision, sources).unwrap();
+        fs::write(root.path().join("logs/today"), "started").unwrap();
+        assert_eq!(unchanged_paths(&dir, revision), ["rows"]);
     }
 }

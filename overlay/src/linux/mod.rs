@@ -46,8 +46,8 @@ pub use nftables::{
     set_local_rules,
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
-pub(crate) use port_trial::try_port;
 pub use port_trial::{PortTrial, has_clients, listeners};
+pub(crate) use port_trial::{listeners_in, try_port};
 pub use probe::{has_vxlan, probe};
 pub(crate) use proxy_sockets::{listen_tcp, proxy_netns, stop_listening};
 pub use read::{

@@ -37,6 +37,11 @@ pub(crate) fn try_port(netns: &Path, addr: SocketAddr, lists: bool) -> Result<Po
     })
 }
 
+/// Returns the [`listeners`] of a namespace. Blocks.
+pub(crate) fn listeners_in(netns: &Path) -> Result<BTreeSet<SocketAddr>> {
+    Ns::open(netns)?.run(|| Ok(listeners()))
+}
+
 /// Returns the addresses at which programs in this thread's network namespace accept TCP connections.
 #[must_use]
 pub fn listeners() -> BTreeSet<SocketAddr> {

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Attached, Config, DashboardSocket, Error, LocalNetworks, ProxyClient, Report, Result,
     TakenPort, TaskId, TaskNet, View,
-    linux::{PortTrial, blocking, try_port},
+    linux::{PortTrial, blocking, listeners_in, try_port},
 };
 use futures_util::future::BoxFuture;
 use std::{net::SocketAddr, os::fd::OwnedFd, sync::Arc};
@@ -125,6 +125,15 @@ impl Overlay {
     pub async fn try_port(&self, task: TaskId, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
         let netns = self.call(|reply| Command::Netns(task, reply)).await?;
         blocking(move || try_port(&netns, addr, lists)).await
+    }
+
+    /// Returns the addresses at which a task accepts TCP connections.
+    ///
+    /// # Errors
+    /// If the task is not attached.
+    pub async fn listeners(&self, task: TaskId) -> Result<std::collections::BTreeSet<SocketAddr>> {
+        let netns = self.call(|reply| Command::Netns(task, reply)).await?;
+        blocking(move || listeners_in(&netns)).await
     }
 
     /// Attaches a task to its networks and publishes its ports, or changes nothing. Attaching a task again with the

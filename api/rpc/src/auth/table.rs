@@ -177,6 +177,8 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/MeasureDisks", Access::Read, Survey),
     ("Agent/InspectProxy", Access::Manager, Change),
     ("Agent/TryPorts", Access::Manager, Change),
+    ("Agent/ProbeTask", Access::Manager, Change),
+    ("Agent/CompareTaskData", Access::Manager, Change),
     ("Agent/ReadProxyLog", Access::Manager, Change),
     ("Agent/ReadHistory", Access::Manager, Change),
     ("Agent/MeasureDisk", Access::Manager, Change),

@@ -43,6 +43,8 @@ impl Probe<'_> {
     async fn send(self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Status {
         let request = Request::get(self.path)
             .header("host", self.host)
+            .header("user-agent", "clusterd-probe")
+            .header("accept", "*/*")
             .header(
                 "x-forwarded-proto",
                 if self.is_https { "https" } else { "http" },
@@ -99,6 +101,8 @@ mod tests {
             let head = [
                 "GET /up?a HTTP/1.1",
                 "Host: a.test",
+                "User-Agent: clusterd-probe",
+                "Accept: */*",
                 "X-Forwarded-Proto: https",
             ];
             assert_eq!(server.join().unwrap().0, head);

@@ -17,6 +17,7 @@
 //! - no address, port or VNI has two holders;
 //! - once every node does what its assignments say, each service runs the desired number of tasks.
 
+pub mod access_rules;
 pub mod allocate;
 mod batch;
 mod companions;

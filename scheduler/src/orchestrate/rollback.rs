@@ -1,59 +1,18 @@
 //! Return of a service to the configuration before its last update.
 
-use crate::allocate;
-use api::model::{FailureCause, PortAccess, Service, Timestamp, UpdateState, UpdateStatus};
+use crate::{access_rules, allocate};
+use api::model::{FailureCause, Service, Timestamp, UpdateState, UpdateStatus};
 use api::state::{Op, State};
 
-/// Like [`rollback`], but routes and ports keep their current guards and certificates: a failed image must not bring a
-/// revoked password back.
+/// Like [`rollback`], but routes and ports keep their current guards and certificates.
 pub(super) fn automatic_rollback(
     state: &State,
     service: &Service,
     update: UpdateStatus,
 ) -> Result<Op, String> {
     let mut guarded = service.clone();
-    if let Some(previous) = &mut guarded.previous {
-        let limits = previous.published().filter_map(|(old, _)| {
-            let mut current = service.spec.published().filter(|(new, _)| {
-                new.protocol == old.protocol
-                    && (new.target == old.target || new.published == old.published)
-            });
-            Some(PortAccess {
-                protocol: old.protocol,
-                target: old.target,
-                allow: current.find_map(|(_, allow)| allow)?.to_vec(),
-            })
-        });
-        // A port that the update has opened or dropped gets its former limit back.
-        let mut all = Vec::from_iter(limits.chain(previous.port_access.clone()));
-        all.sort_by_key(|it| (it.protocol, it.target));
-        all.dedup_by_key(|it| (it.protocol, it.target));
-        previous.port_access = all;
-    }
-
-    for route in guarded
-        .previous
-        .iter_mut()
-        .flat_map(|spec| &mut spec.routes)
-    {
-        let mut current = service.spec.routes.iter();
-        let Some(current) = current.find(|it| (&it.host, &it.path) == (&route.host, &route.path))
-        else {
-            continue;
-        };
-        // A failed update removes no guard.
-        if !current.allow.is_empty() {
-            route.allow.clone_from(&current.allow);
-        }
-        if current.basic_auth.is_some() {
-            route.basic_auth.clone_from(&current.basic_auth);
-        }
-        if route.redirect.is_none() && current.forward_auth.is_some() {
-            route.forward_auth.clone_from(&current.forward_auth);
-        }
-        if route.https && current.https {
-            (route.certificate, route.key) = (current.certificate.clone(), current.key.clone());
-        }
+    if let Some(previous) = guarded.previous.as_deref_mut() {
+        access_rules::keep(std::slice::from_mut(previous), &[&service.spec]);
     }
     rollback(state, &guarded, update)
 }

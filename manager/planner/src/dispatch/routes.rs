@@ -11,7 +11,7 @@ use api::proto::{
     RouteTable, ServedRoute,
 };
 use api::state::{Event, State};
-use ipnet::IpNet;
+use scheduler::access_rules::narrowed;
 use scheduler::routes::{is_manager, serves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -367,27 +367,6 @@ fn guarded(state: &State, service: &Service, route: &Route) -> Route {
         route.forward_auth = route.forward_auth.or_else(|| old.forward_auth.clone());
     }
     route
-}
-
-/// Returns the clients that both lists allow, or those of `old` if there is none. An empty list allows all.
-fn narrowed(new: &[String], old: &[String]) -> Vec<String> {
-    let within = |list: &[String], outer: &[String]| {
-        let subnets = IpNet::aggregate(&outer.iter().filter_map(|it| it.parse().ok()).collect());
-        let is_within = |it: &&String| {
-            it.parse()
-                .is_ok_and(|it: IpNet| subnets.iter().any(|subnet| subnet.contains(&it)))
-        };
-        Vec::from_iter(
-            list.iter()
-                .filter(|it| outer.is_empty() || is_within(it))
-                .cloned(),
-        )
-    };
-    let mut both = within(new, old);
-    both.extend(Vec::from_iter(
-        within(old, new).into_iter().filter(|it| !both.contains(it)),
-    ));
-    if both.is_empty() { old.to_vec() } else { both }
 }
 
 fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {

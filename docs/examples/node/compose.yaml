@@ -1,0 +1,6 @@
+services:
+  web:
+    build: .
+    restart: unless-stopped
+    x-routes:
+      - https://${DOMAIN:?} -> 3000

@@ -1,0 +1,4 @@
+CREATE TABLE notes (
+    id INT AUTO_INCREMENT PRIMARY KEY,
+    text TEXT NOT NULL
+);

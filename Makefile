@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo tour images test test-lab test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-lab test-apps test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -65,6 +65,12 @@ test: ## Run the tests of all crates, and lab tests of the main features (root)
 test-lab: ## Run the other lab tests (root); FILTER=text chooses among all lab tests, and builds only what they need
 	@tests/setup/deps test-lab
 	@tests/run $(if $(FILTER),-- $(FILTER),rest)
+
+test-apps: ## Take the applications in docs/examples through good and bad releases (root); FILTER=text chooses, PROGRAMS=DIR tests another build
+	@tests/setup/deps demo
+	@tests/setup/programs --bin=apps
+	@tests/images/build-apps
+	$(OUT)/debug/apps $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
 
 test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
 	@tests/setup/deps test-lab
@@ -175,7 +181,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 # Beside --all-targets, cargo ignores --test.
 	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/release-check tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/release-check tests/demo.sh tests/tour.sh tests/images/{build*,functions.sh} tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/guides/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

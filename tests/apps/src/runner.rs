@@ -1,0 +1,83 @@
+//! Runs the applications side by side, and the cells of each in order.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::thread;
+
+use anyhow::Result;
+use cluster_lab::paths;
+
+use crate::cell::Cell;
+use crate::outcome::{Check, Outcome};
+use crate::trial::Trial;
+
+/// Folders of a run.
+pub struct Options {
+    /// Folder of `clusterd`, `clusterctl` and `lab`.
+    pub bin_dir: PathBuf,
+    /// Folder that gets a file for each cell, with the output of its commands.
+    pub log_dir: PathBuf,
+}
+
+impl Options {
+    /// Returns the options for the programs that were built together with the running one.
+    pub fn of_this_build() -> Result<Self> {
+        let bin_dir = paths::bin_dir()?;
+        Ok(Self {
+            log_dir: bin_dir.with_file_name("apps"),
+            bin_dir,
+        })
+    }
+
+    /// Returns the file with the output of a cell's commands.
+    pub fn log_path(&self, cell: &Cell) -> PathBuf {
+        self.log_dir.join(format!("{cell}.txt").replace('/', "."))
+    }
+}
+
+/// Runs the cells, and prints each outcome as soon as it is known.
+pub fn run(cells: &[Cell], options: &Options) -> Vec<Outcome> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = cells
+            .chunk_by(|cell, next| cell.app.name == next.app.name)
+            .map(|of_app| scope.spawn(|| run_app(of_app, options)))
+            .collect();
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().expect("each lab can be removed"))
+            .collect()
+    })
+}
+
+fn run_app(cells: &[Cell], options: &Options) -> Vec<Outcome> {
+    let mut outcomes = Vec::new();
+    let mut reusable = None;
+    for cell in cells {
+        let mut outcome = Outcome::new(cell);
+        if !cell.is_undetectable() {
+            let result = run_cell(&mut reusable, &mut outcome, options);
+            outcome.record(Check::Setup, result);
+        }
+        println!("{outcome}");
+        outcomes.push(outcome);
+    }
+    outcomes
+}
+
+/// Runs a cell on the previous cell's server, or on a new one. Drops the server after an error or a loss of rows.
+fn run_cell(reusable: &mut Option<Trial>, outcome: &mut Outcome, options: &Options) -> Result<()> {
+    fs::create_dir_all(&options.log_dir)?;
+    let mut log = File::create(options.log_path(&outcome.cell))?;
+    let mut trial = match reusable.take() {
+        Some(trial) => trial,
+        None => Trial::start(outcome.cell.app, &options.bin_dir, &log)?,
+    };
+    let before = trial.prepare(&outcome.cell, &log)?;
+    trial.run(before, outcome, &log)?;
+    writeln!(log, "{outcome}")?;
+    if !outcome.has_failed(Check::Rows) {
+        *reusable = Some(trial);
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! Finds out which version of each service runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::server::Server;
+
+/// The settings of a container that the changes affect.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version {
+    pub service: String,
+    pub image: String,
+    pub env: Vec<String>,
+    command: String,
+    health_check: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Container {
+    image: String,
+    config: Config,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Config {
+    labels: BTreeMap<String, String>,
+    env: Vec<String>,
+    cmd: Value,
+    #[serde(default)]
+    healthcheck: Value,
+}
+
+/// Returns the versions of the running containers, and those that scheduled jobs will run next.
+pub fn read(server: &Server) -> Result<BTreeSet<Version>> {
+    let mut versions = of_containers(server)?;
+    for service in server.json::<Vec<Value>>("service ls --format json")? {
+        if !service["spec"]["schedule"].is_null() {
+            let job = of_spec(&service["spec"])?;
+            versions.retain(|version| version.service != job.service);
+            versions.insert(job);
+        }
+    }
+    Ok(versions)
+}
+
+fn of_containers(server: &Server) -> Result<BTreeSet<Version>> {
+    let mut versions = BTreeSet::new();
+    let ids = server.clusterctl("ps -q")?.checked()?.stdout;
+    if ids.trim().is_empty() {
+        return Ok(versions);
+    }
+    for Container { image, mut config } in server.json::<Vec<_>>(&format!("inspect {ids}"))? {
+        let service = config.labels.remove("com.docker.swarm.service.name");
+        versions.insert(Version {
+            service: service.context("a container belongs to no service")?,
+            image,
+            env: config.env,
+            command: config.cmd.to_string(),
+            health_check: config.healthcheck.to_string(),
+        });
+    }
+    Ok(versions)
+}
+
+fn of_spec(spec: &Value) -> Result<Version> {
+    let container = &spec["template"]["container"];
+    Ok(Version {
+        service: String::deserialize(&spec["name"])?,
+        image: String::deserialize(&container["pinned_image"]["id"])?,
+        env: Vec::deserialize(&container["env"])?,
+        command: container["command"].to_string(),
+        health_check: String::new(),
+    })
+}

@@ -388,3 +388,24 @@ fn a_service_that_becomes_global_during_a_prefetch_gets_one_task_on_each_node() 
     cluster.settle();
     assert_eq!([1, 2].map(|n| cluster.count_on(service, NodeId(n))), [1, 1]);
 }
+
+#[test]
+fn an_update_moves_no_task_across_a_broken_network_path() {
+    for (is_broken, expected_node) in [(false, 2), (true, 1)] {
+        let mut cluster = TestCluster::with_current_nodes(2);
+        cluster.set_availability(NodeId(2), Availability::Pause);
+        let web = cluster.service(1, 1, |_| {});
+        cluster.service(2, 1, |_| {});
+        cluster.settle();
+        cluster.set_availability(NodeId(2), Availability::Active);
+        if is_broken {
+            let first = cluster.state.nodes()[&NodeId(1)].addr;
+            cluster.describe(NodeId(2), |node| node.packets_lost_from = vec![first]);
+        }
+
+        cluster.update(web, |spec| spec.template.container.image = "new".into());
+        cluster.settle();
+        assert!(is_updated(&cluster, web));
+        assert_eq!(cluster.nodes_of(web), [expected_node]);
+    }
+}

@@ -180,6 +180,11 @@ fn read_services<'n>(
         }
         spec.services.insert(full, read.service);
     }
+    // A worker may only name the image that another service builds.
+    for service in spec.services.values_mut() {
+        let image = &service.spec.template.container.image;
+        service.is_built = builds.iter().any(|build| build.tags.contains(image));
+    }
     depends_on::refuse_circles(&depends_on, report);
     for (key, item) in depends_on.values().flatten() {
         let other = spec.services.get(&scope.full_name(key));

@@ -1,8 +1,8 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
 use super::{
-    CopyId, FailureCause, Message, Network, Payload, Route, ServiceId, ServiceSpec, Stack,
-    TaskTemplate, Timestamp,
+    CopyId, FailureCause, Message, Network, Payload, ReleaseWatch, Route, ServiceId, ServiceSpec,
+    Stack, TaskTemplate, Timestamp, WayBack,
 };
 use crate::proto;
 use crate::wire::Proto;
@@ -69,6 +69,11 @@ pub struct Release {
     pub saves_data: bool,
     /// Migrations of an earlier release that finish before this one begins. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
     pub running_jobs: Vec<String>,
+    /// Facts for its verdict.
+    #[proto(default)]
+    pub watch: ReleaseWatch,
+    /// Present in the phase `Returning`.
+    pub way_back: Option<WayBack>,
 }
 
 /// Everything that a rollback needs to bring a removed stack back. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
@@ -100,6 +105,8 @@ pub enum ReleasePhase {
     Switching,
     /// All new tasks are ready, and are watched for failures.
     Watching,
+    /// It has failed, and the stack returns to the last working release.
+    Returning,
 }
 
 impl ReleasePhase {
@@ -111,6 +118,7 @@ impl ReleasePhase {
             Self::Restoring => "restoring",
             Self::Switching => "switching",
             Self::Watching => "watching",
+            Self::Returning => "returning",
         }
     }
 }
@@ -270,6 +278,12 @@ impl proto::ReleaseRow {
     #[must_use]
     pub fn known_phase(&self) -> Option<ReleasePhase> {
         self.phase().try_into().ok()
+    }
+
+    /// Returns true if the release has failed, and all its services have returned.
+    #[must_use]
+    pub fn is_undone(&self) -> bool {
+        self.returned_to.is_some() && self.staying.is_empty()
     }
 
     /// Returns the cause of a failure.

@@ -60,4 +60,10 @@ pub struct StackService {
     /// Virtual addresses that the user chose, by the network's full name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, Ipv4Addr>,
+    /// The stack builds its image.
+    #[serde(skip)]
+    pub is_built: bool,
+    /// A failed release may return it with its stack, because the file sets neither `failure_action: pause` nor `continue`.
+    #[serde(skip)]
+    pub may_go_back: bool,
 }

@@ -48,6 +48,11 @@ pub(super) fn with_former_data(service: &Service) -> Option<Service> {
     })
 }
 
+/// Returns the first of some releases that has not kept crashing after its success, or else the first.
+fn first_stable<'a>(releases: impl Iterator<Item = &'a Release>) -> Option<&'a Release> {
+    releases.min_by_key(|release| !release.watch.crashing.is_empty())
+}
+
 impl State {
     /// Returns a service with all data that its tasks write. While a revision doesn't start, the earlier tasks run on.
     #[must_use]
@@ -160,12 +165,45 @@ impl State {
             .any(|on| on.condition == DependencyCondition::Completed && on.service == job.spec.name)
     }
 
-    /// Returns the number of the newest release that gives a service this template.
+    /// Returns the number of the newest release that gives a service this template. A release that was undone comes last.
     #[must_use]
     pub fn release_of(&self, service: &Service, template: &TaskTemplate) -> Option<u32> {
-        let mut releases = self.applied_releases(service.spec.stack.as_deref()?);
-        let found = releases.find(|release| release.has(&service.spec.name, template))?;
-        Some(found.number)
+        let mut undone = None;
+        let releases = self.applied_releases(service.spec.stack.as_deref()?);
+        for release in releases.filter(|release| release.has(&service.spec.name, template)) {
+            if release.returned().is_none() {
+                return Some(release.number);
+            }
+            undone = undone.or(Some(release.number));
+        }
+        undone
+    }
+
+    /// Returns the open release that has given a service its new configuration, if a failure returns the whole stack.
+    #[must_use]
+    pub fn revertible_release(&self, service: &Service) -> Option<&Release> {
+        let spec = &service.spec;
+        let release = self.applied_releases(spec.stack.as_deref()?).next()?;
+        let is_on_trial = release.is_open()
+            && release.watch.changed.contains(&spec.name)
+            && release.has(&spec.name, &spec.template)
+            && self.way_back_target(release).is_some();
+        is_on_trial.then_some(release)
+    }
+
+    /// Returns the release to which a stack returns by itself if this one fails.
+    #[must_use]
+    pub fn way_back_target(&self, release: &Release) -> Option<&Release> {
+        if !release.watch.allows_way_back() {
+            return None;
+        }
+        // A user has left the version before a failed rollback, and may have replaced its data.
+        let earlier = self.applied_releases(&release.stack).take_while(|other| {
+            other.restores.is_none() || other.result == ReleaseResult::Succeeded
+        });
+        first_stable(earlier.filter(|other| {
+            other.number < release.number && other.result == ReleaseResult::Succeeded
+        }))
     }
 
     /// Returns the digests of the project files by which later deploys have replaced those of a template.
@@ -251,6 +289,7 @@ impl State {
         let mut releases = releases.filter(|it| it.is_applied() || it.restores.is_none());
         let current = releases.next()?;
         if current.is_applied()
+            && current.returned().is_none()
             && !self.is_unproven(current)
             && self.has_left(current)
             && !crate::is_sabotaged!(RollbackSkipsRelease)
@@ -259,13 +298,13 @@ impl State {
         }
         let restored = current.restores;
         let mut before = restored.filter(|_| current.result != ReleaseResult::Failed);
-        releases.find(|release| {
+        first_stable(releases.filter(|release| {
             if before == Some(release.number) {
                 before = release.restores.or(before);
             }
             release.result == ReleaseResult::Succeeded
                 && before.is_none_or(|before| release.number < before)
-        })
+        }))
     }
 
     /// Returns true if a service has the configuration of a release that has not worked, and an earlier one has.

@@ -3,8 +3,8 @@
 use super::{State, Stored};
 use crate::model::{
     Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Release, ReleaseResult,
-    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, UpdateState, is_in_zone,
-    is_private_host,
+    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, UpdateState, WayBack,
+    is_in_zone, is_private_host,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -53,6 +53,9 @@ impl State {
     /// Returns true if a change by hand has given the service that made a release fail a configuration that works.
     #[must_use]
     pub fn is_mended(&self, release: &Release) -> bool {
+        if let Some(back) = release.returned() {
+            return self.is_changed_after_return(release, back);
+        }
         let is_mended = |service: &Arc<Service>| {
             service
                 .update
@@ -68,6 +71,31 @@ impl State {
                 .service_by_name(&release.culprit)
                 .is_some_and(is_mended)
             && updates.all(|it| it.state.has_ended())
+    }
+
+    /// Returns true if a change by hand has worked since the stack returned from a release.
+    fn is_changed_after_return(&self, release: &Release, back: &WayBack) -> bool {
+        let target = self
+            .applied_releases(&release.stack)
+            .find(|other| other.number == back.to);
+        let mut is_changed = false;
+        for service in self.services_of_stack(&release.stack) {
+            let spec = &service.spec;
+            let expected = if back.leaves_out(&spec.name) {
+                Some(release)
+            } else {
+                target
+            };
+            match service.update.as_ref().map(|update| update.state) {
+                Some(UpdateState::Completed) => {
+                    is_changed |=
+                        expected.is_some_and(|expected| !expected.has(&spec.name, &spec.template));
+                }
+                Some(state) if !state.has_ended() => return false,
+                _ => {}
+            }
+        }
+        is_changed
     }
 
     /// Returns true until an applied release has worked. If a change by hand has replaced it, that change has to work.

@@ -244,10 +244,12 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     } else {
         "run"
     };
-    report.success(
-        &done,
-        format!("Stack {name} is deployed: all tasks {verb}."),
-    )
+    report
+        .success(
+            &done,
+            format!("Stack {name} is deployed: all tasks {verb}."),
+        )
+        .await
 }
 
 /// Catches a service's name in the place of the stack's, as in `docker compose up worker`. `own` is the files' own stack.

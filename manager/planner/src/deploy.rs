@@ -21,6 +21,8 @@ mod scheduled_jobs;
 mod stack_networks;
 pub mod switch;
 mod warnings;
+mod watch;
+mod way_back;
 
 pub use changes::between_releases;
 pub use release::Author;
@@ -28,13 +30,15 @@ pub use rollback::{Rollback, rollback};
 pub use route_ports::unchecked as unchecked_ports;
 pub use routes::{host_port_conflict, notes as route_notes};
 pub use switch::{overtaken, postponed, switch};
+pub use way_back::way_back;
 
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::{guard, lookup, networks, size_limit, validate, volumes};
 use api::model::{
     DataChange, DataChangeKind, EndpointMode, LEVEL_0_2, Leaving, Message, Network,
-    NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey, PayloadRef, Protocol, Service,
-    ServiceId, ServiceSpec, Stack, StackService, StackSpec, TaskAddress, Timestamp, UpdateStatus,
+    NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey, PayloadRef, Protocol,
+    ReleaseWatch, Service, ServiceId, ServiceSpec, Stack, StackService, StackSpec, TaskAddress,
+    Timestamp, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
@@ -63,6 +67,8 @@ struct Plan {
     leaving: Vec<Leaving>,
     /// Transaction that takes the place of `ops` if the release has to prepare first.
     preparation: Option<Vec<Op>>,
+    /// Facts of the file for the verdict on its release.
+    watch: ReleaseWatch,
 }
 
 /// Returns the transaction that makes the stack match the file, or that begins a release which does so once it has prepared. It
@@ -212,6 +218,7 @@ fn build(
     let is_new = !state.stacks().contains_key(spec.name.as_str());
     let mut plan = Plan::new(state, at, is_new);
     plan.resumes = true;
+    plan.watch = watch::of_file(spec);
     plan.stack(spec);
     plan.removals(spec, !is_new);
     plan.find_failing_over(spec);
@@ -255,6 +262,7 @@ impl Plan {
             failing_over: BTreeSet::new(),
             leaving: Vec::new(),
             preparation: None,
+            watch: ReleaseWatch::default(),
         }
     }
 

@@ -33,6 +33,7 @@ pub mod scheduling;
 pub mod services;
 pub mod shared_names;
 pub mod shortage;
+pub mod site;
 mod size_limit;
 pub mod sources;
 pub mod stacks;

@@ -12,6 +12,7 @@ use api::state::{State, Stored};
 use api::wire::Marked;
 use api::{message, warning};
 use planner::deploy::{Author, Rollback};
+use planner::findings::aftermath;
 use planner::refusal::Refusal;
 use planner::{deploy, lookup};
 use rpc::messages::refusal;
@@ -96,9 +97,33 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
                 .data
                 .iter()
                 .filter_map(|it| data_note(release, it))
+                .chain(aftermath::warnings(release))
                 .collect(),
         ),
     };
+    let is_current = state
+        .applied_releases(&release.stack)
+        .next()
+        .is_none_or(|last| last.number <= release.number);
+    let mut aftermath = Vec::new();
+    let mut suspects = Vec::new();
+    if is_current {
+        let has_problem = release.way_back.iter().any(|back| !back.problem.is_empty());
+        if !(has_problem && control.is_limited()) {
+            aftermath = aftermath::lines(state, release);
+        }
+        for task in planner::release::suspects::tasks(state, release) {
+            suspects.push(proto::SuspectTask {
+                id: api::convert::id_bytes(task.id.0),
+                name: task.name(),
+            });
+        }
+    }
+    let checks = &release.watch.checks;
+    let live = checks
+        .iter()
+        .filter(|check| !check.url.is_empty() && check.after.works());
+    let staying = release.way_back.iter().flat_map(|back| &back.stays);
     ReleaseRow {
         number: release.number,
         at: stored.meta.created_at.0,
@@ -117,6 +142,14 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         activity: activity(control, release),
         notes: notes.wire_text(),
         notes_marks: notes.wire_marks(),
+        returned_to: release.returned().map(|back| back.to),
+        is_returning: is_current && release.is_returning(),
+        aftermath: aftermath.wire_text(),
+        aftermath_marks: aftermath.wire_marks(),
+        live_urls: live.map(|check| check.url.clone()).collect(),
+        is_site_failing: checks.iter().any(|check| check.after.fails()),
+        suspects,
+        staying: staying.map(|staying| staying.service.clone()).collect(),
     }
 }
 
@@ -241,6 +274,10 @@ pub async fn rollback(
     let reviewed = images::review::review(control, &unpinned).await;
     reviewed.map_err(masked)?;
     let with_options = sources::volumes_with_options(control, &specs).await;
+    let mut site = None;
+    if !request.dry_run {
+        site = Some(crate::leader::site::measure_before(control, &request.stack).await);
+    }
     let plan = |state: &State, at| {
         let (revival, revived) = revive(state)?;
         let state = &revived;
@@ -256,6 +293,7 @@ pub async fn rollback(
         let author = Author {
             user: actor::text(state, &control.principal).unwrap_or_default(),
             message: request.message.clone(),
+            site: site.clone(),
             ..Author::default()
         };
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);

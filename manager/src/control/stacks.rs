@@ -125,6 +125,7 @@ async fn apply(
         0 => Resolved::new(control, spec, &request.pull, &[]).await,
         _ => Resolved::of_commit(control, spec, &request.pull).await?,
     };
+    let site = crate::leader::site::measure_before(control, &spec.name).await;
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());
     let inputs = &request.source_inputs;
     let digest = commit_of.as_ref().map(|stack| {
@@ -144,6 +145,7 @@ async fn apply(
             user: actor::text(state, &control.principal).unwrap_or_default(),
             message: request.message.clone(),
             notices: request.notices.clone(),
+            site: Some(site.clone()),
         };
         if let Some(run) = run(state)? {
             author.user = format!("{} (Git)", run.author);

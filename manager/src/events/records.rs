@@ -49,6 +49,10 @@ pub(super) fn describe(
 
 fn release(old: Option<&Release>, new: &Release) -> Option<ClusterEvent> {
     let (action, detail) = match (old, new.restores) {
+        (Some(old), _) if old.returned().is_none() && new.returned().is_some() => (
+            "returned",
+            format!("the stack returns to release {}", new.returned()?.to),
+        ),
         (Some(old), _) if old.result == new.result => return None,
         (Some(_), _) => (new.result.as_str(), new.reason.to_string()),
         (None, Some(number)) => ("started", format!("rollback to release {number}")),

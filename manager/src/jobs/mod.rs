@@ -13,11 +13,13 @@ pub mod releases;
 pub mod restores;
 mod route_watch;
 mod runner;
+mod site_watch;
 pub(crate) mod sources;
 pub(crate) mod spares;
 pub mod standbys;
 pub(crate) mod state_backups;
 pub(crate) mod state_upload;
+mod way_back;
 
 use crate::leader::Leader;
 use api::state::{Event, State};

@@ -2,16 +2,11 @@
 
 use super::Work;
 use crate::leader::Leader;
-use crate::leader::proxies::{agent, in_time};
-use api::model::NodeState;
-use api::proto::ProxyLogRequest;
+use crate::leader::site::RequestLog;
 use api::state::{Event, State};
-use futures_util::future::join_all;
 use planner::jobs::agenda::History;
 use planner::jobs::failure::Outcome;
-use planner::jobs::route_watch::{Job, REQUESTS_MAX, Seen, is_watched};
-use planner::proxies::serving_nodes;
-use std::collections::BTreeMap;
+use planner::jobs::route_watch::{Job, Seen, is_watched};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -22,34 +17,17 @@ impl Work for Job {
     }
 
     async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
-        let (mut positions, mut seen) = (BTreeMap::new(), Seen::default());
+        let mut log = RequestLog::default();
+        let mut seen = Seen::default();
         let reason = loop {
             let state = leader.local.handle.read(State::clone);
             let Some(service) = state.services().get(&self.0) else {
                 return Ok(());
             };
-            let mut nodes = serving_nodes(&state);
-            nodes.retain(|it| it.status.state == NodeState::Ready);
-            let logs = join_all(nodes.iter().map(|node| {
-                let (target, after) = (service.spec.name.clone(), positions.get(&node.id).copied());
-                let request = ProxyLogRequest {
-                    target,
-                    after,
-                    tail: Some(REQUESTS_MAX as u32),
-                    filter: None,
-                };
-                async move { in_time(agent(leader, node).read_proxy_log(request)).await }
-            }));
-            let mut requests = Vec::new();
-            for (node, log) in nodes.iter().zip(logs.await) {
-                if let Ok(log) = log {
-                    positions.insert(node.id, log.position);
-                    requests.extend(log.requests);
-                }
-            }
+            let requests = log.read(leader, &state, &service.spec.name).await;
             seen.add(&state, service, requests);
             if let Some(reason) = seen.verdict() {
-                break reason;
+                break format!("its new tasks {reason}");
             }
             drop(state);
             tokio::time::sleep(INTERVAL).await;

@@ -8,6 +8,7 @@ pub(crate) mod progress;
 pub(crate) mod proxies;
 pub(crate) mod repositories;
 pub(crate) mod route_trials;
+pub(crate) mod site;
 pub(crate) mod standbys;
 
 pub(crate) use change::Change;

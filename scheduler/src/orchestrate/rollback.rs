@@ -1,7 +1,7 @@
 //! Return of a service to the configuration before its last update.
 
 use crate::{access_rules, allocate};
-use api::model::{FailureCause, Service, Timestamp, UpdateState, UpdateStatus};
+use api::model::{FailureCause, Service, ServiceSpec, Timestamp, UpdateState, UpdateStatus};
 use api::state::{Op, State};
 
 /// Like [`rollback`], but routes and ports keep their current guards and certificates.
@@ -17,13 +17,31 @@ pub(super) fn automatic_rollback(
     rollback(state, &guarded, update)
 }
 
+/// Returns the configuration that a rollback gives a service. One that has returned with its stack keeps its present one, because
+/// scripts roll back after each failed deploy.
+fn rollback_spec<'a>(state: &State, service: &'a Service) -> Option<&'a ServiceSpec> {
+    let previous = service.previous.as_deref()?;
+    let undone = state
+        .unproven(service)
+        .filter(|release| release.returned().is_some());
+    let is_of_failure = undone.is_some_and(|release| {
+        release.watch.changed.contains(&previous.name)
+            && release.has(&previous.name, &previous.template)
+    });
+    Some(if is_of_failure {
+        &service.spec
+    } else {
+        previous
+    })
+}
+
 /// Returns the change that gives a service its previous configuration. `update` is the state of the rollback.
 ///
 /// # Errors
 /// If the service has no previous configuration, or that refers to something that is gone.
 pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Result<Op, String> {
     let name = &service.spec.name;
-    let Some(previous) = &service.previous else {
+    let Some(previous) = rollback_spec(state, service) else {
         return Err(format!("service {name} has no previous configuration"));
     };
     let template = &previous.template;
@@ -66,7 +84,7 @@ pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Resul
     }
     let vips =
         allocate::vips(state, previous, &service.vips).map_err(|refusal| refusal.to_string())?;
-    let mut spec = previous.clone();
+    let mut spec = Box::new(previous.clone());
     if crate::volumes::failing_over(state, &[previous], |_| false).contains(name) {
         spec.prepare_failover();
     }

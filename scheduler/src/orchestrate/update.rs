@@ -10,8 +10,8 @@ use crate::members::Down;
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use api::message;
 use api::model::{
-    Message, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp, UpdateOrder,
-    UpdatePolicy,
+    DependencyCondition, Message, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp,
+    UpdateOrder, UpdatePolicy, UpdateState,
 };
 use api::state::State;
 use std::collections::BTreeSet;
@@ -267,10 +267,49 @@ where
         let failure = last_failure(&slot, plan.service.service, started_at);
         progress.failures.extend(failure);
         let returns = plan.fallback.is_some() && plan.service.service.may_return(slot.number);
-        let fatal = failure.filter(|failure| returns && is_fatal(&slot, failure));
+        let fatal = failure.filter(|failure| {
+            returns
+                && is_fatal(&slot, failure)
+                && !may_lack_database(plan.state, plan.service.service, failure.task)
+        });
         progress.fatal = progress.fatal.or(fatal);
     }
     progress
+}
+
+/// Returns true if a task has started while its release was still replacing a service with data.
+/// Many programs end if their database doesn't answer yet, so they get another attempt.
+pub(crate) fn may_lack_database(state: &State, service: &Service, task: &Task) -> bool {
+    let Some(release) = state.revertible_release(service) else {
+        return false;
+    };
+    let watch = &release.watch;
+    let mut others = watch
+        .changed
+        .difference(&watch.built)
+        .filter_map(|name| state.service_by_name(name));
+    others.any(|other| {
+        let container = &other.spec.template.container;
+        let is_awaited = service.spec.depends_on.iter().any(|on| {
+            on.service == other.spec.name && on.condition == DependencyCondition::Healthy
+        });
+        let is_client = other
+            .spec
+            .depends_on
+            .iter()
+            .any(|on| on.service == service.spec.name);
+        let was_starting = other.update.as_ref().is_some_and(|update| {
+            update.state == UpdateState::Updating || update.ended_at > task.meta.created_at
+        });
+        was_starting
+            && !(is_awaited || is_client || other.spec.job)
+            && super::dependencies::awaited(state, other).is_none()
+            && container.image != service.spec.template.container.image
+            && container
+                .mounts
+                .iter()
+                .any(|mount| mount.is_writable_data())
+    })
 }
 
 /// Returns true if another attempt would cost the slot its task again. A rejection costs nothing while the old task runs on.

@@ -4,11 +4,13 @@
 
 mod data_switch;
 mod details;
+mod late_crashes;
 mod progress;
 mod removals;
 pub mod restore_point;
 pub mod steps;
 mod transition;
+pub mod verdict;
 
 pub(crate) use data_switch::{is_abandoned, wait_message};
 pub use data_switch::{is_switching_data, reaching_data};
@@ -41,7 +43,12 @@ pub fn current(state: &State) -> impl Iterator<Item = &Release> {
 pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Timestamp>) {
     let mut transactions = Vec::new();
     let mut times = Vec::new();
-    for release in current(state).filter(|release| release.is_open()) {
+    for release in current(state) {
+        if !release.is_open() {
+            let event = late_crashes::event(state, release, now, &mut times);
+            transactions.extend(event.map(|event| record(state, release, event, now)));
+            continue;
+        }
         let event = if release.is_applied() {
             event_of_services(state, release, now, &mut times)
         } else if !release.running_jobs.is_empty() {
@@ -65,7 +72,10 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Ti
 /// Returns the transaction that stores a release after an event. It is empty if the event changes nothing.
 #[must_use]
 pub fn record(state: &State, release: &Release, event: Event, now: Timestamp) -> Vec<Op> {
-    let next = transition(release, event, now);
+    let mut next = transition(release, event, now);
+    if let Some(event) = verdict::after_failure(state, release, &next) {
+        next = transition(&next, event, now);
+    }
     if next == *release {
         return Vec::new();
     }
@@ -139,6 +149,7 @@ fn progress_of(
     Some(progress)
 }
 
+/// Returns the services of a release, without those that fail as they did before it.
 fn judge<'a>(
     state: &State,
     release: &'a Release,
@@ -150,6 +161,10 @@ fn judge<'a>(
         .map(|spec| Judged {
             spec,
             progress: progress_of(state, spec, now, times),
+        })
+        .filter(|service| {
+            service.stage() < Some(ServiceStage::Retrying)
+                || !release.watch.broken_before.contains(&service.spec.name)
         })
         .collect()
 }
@@ -170,12 +185,11 @@ fn event_of_services(
     times: &mut Vec<Timestamp>,
 ) -> Option<Event> {
     let services = judge(state, release, now, times);
-    let awaits_removals = release
-        .leaving
-        .iter()
-        .any(|leaving| state.services().contains_key(&leaving.service));
-    if services.iter().all(Judged::works) && release.untried.is_empty() && !awaits_removals {
+    if verdict::is_settled(state, release, &services) && !release.watch.awaits_site {
         return Some(Event::Worked);
+    }
+    if let Some(event) = verdict::way_back(state, release, &services) {
+        return Some(event);
     }
     if release.result != ReleaseResult::Deploying {
         return None;
@@ -230,7 +244,11 @@ fn last_event(state: &State, release: &Release, now: Timestamp) -> Event {
     let have_worked = services
         .iter()
         .all(|service| service.has_worked(state, now));
-    if release.is_applied() && release.untried.is_empty() && have_worked {
+    if release.is_applied()
+        && release.untried.is_empty()
+        && !release.watch.awaits_site
+        && have_worked
+    {
         return Event::ReplacedAfterWorking;
     }
     Event::Replaced
@@ -240,7 +258,7 @@ fn last_event(state: &State, release: &Release, now: Timestamp) -> Event {
 #[must_use]
 pub fn works(state: &State, release: &Release, now: Timestamp) -> bool {
     let services = judge(state, release, now, &mut Vec::new());
-    release.untried.is_empty() && services.iter().all(Judged::works)
+    release.untried.is_empty() && !release.watch.awaits_site && services.iter().all(Judged::works)
 }
 
 /// Returns true if a failed release may still succeed without a user.

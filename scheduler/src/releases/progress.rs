@@ -5,9 +5,9 @@ use crate::view::{is_live, newest_first};
 use api::findings::{has_no_node, update_effect};
 use api::message;
 use api::model::{
-    FailureAction, FailureCause, Message, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS,
-    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState,
-    UpdateStatus,
+    FailureAction, FailureCause, Message, NodeState, RELEASE_PATIENCE_MS, Reason, Release,
+    START_TIME_MS, Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp,
+    UpdateState, UpdateStatus,
 };
 use api::state::State;
 
@@ -280,7 +280,16 @@ impl Judge<'_> {
         } else {
             "update"
         };
-        let effect = update_effect(service, ready().any(|it| !state.is_current(service, it)));
+        let is_decided_with_stack = state.revertible_release(service).is_some()
+            || state.unproven(service).is_some_and(Release::is_returning);
+        let effect = if is_decided_with_stack && !service.may_return_all() {
+            "has failed"
+        } else {
+            update_effect(
+                service,
+                ready().any(|task| !state.is_current(service, task)),
+            )
+        };
         let text = update.message.clone().after(format_args!(
             "the {change} of {} {effect}: ",
             service.spec.name

@@ -29,6 +29,9 @@ pub(crate) fn removals(state: &State, now: Timestamp) -> (Vec<[Op; 2]>, Option<T
             let Some(service) = state.service_by_name(&spec.name) else {
                 continue;
             };
+            if release.watch.broken_before.contains(&spec.name) {
+                continue;
+            }
             let (progress, at) = watched(state, service, service.spec.update.monitor_ms, now);
             times.extend(at);
             let is_undone = !service.spec.template.follows(&spec.template)

@@ -1,6 +1,6 @@
 //! The steps of a release that need work by the leader.
 
-use api::model::{Command, Release, ReleasePhase, Route, Service, ServiceSpec, Task};
+use api::model::{Command, Release, ReleasePhase, Route, Service, ServiceSpec, Task, WayBackStep};
 use api::state::State;
 
 /// Work for a release. A step can be repeated, so a new leader begins it again.
@@ -14,6 +14,8 @@ pub enum Step {
     Save(usize),
     /// Gives the services their new configurations, in one transaction.
     Switch,
+    /// Compares the volumes after a failure, and gives the services their earlier configurations.
+    Return,
 }
 
 /// Returns the steps that are due, each with its release.
@@ -26,6 +28,9 @@ pub fn due(state: &State) -> impl Iterator<Item = (&Release, Step)> {
 pub fn next(release: &Release) -> Option<Step> {
     let trial = (!release.untried.is_empty()).then_some(Step::TryRoutes);
     match release.phase {
+        ReleasePhase::Returning => {
+            (release.way_back.as_ref()?.step == WayBackStep::Due).then_some(Step::Return)
+        }
         _ if release.is_final => None,
         // The services that it removes wait for this, also after a change by hand.
         ReleasePhase::Switching | ReleasePhase::Watching => trial,
@@ -92,7 +97,7 @@ pub fn activity(release: &Release) -> String {
         (Some(Step::Fetch(service)), _) => format!("fetching the image of {service}"),
         (Some(Step::TryRoutes), _) => "trying the changed routes".into(),
         (Some(Step::Save(at)), _) => format!("backing up {}", release.data[at].volume),
-        (Some(Step::Switch), _) => String::new(),
+        (Some(Step::Switch | Step::Return), _) => String::new(),
         (None, ReleasePhase::Preparing) => format!("downloading the data of {}", volumes()),
         (None, _) => format!("stopping the services, and switching {}", volumes()),
     }

@@ -4,8 +4,10 @@
 //! PHASE
 //!   preparing ─────────────── Switched ────────────────► switching ─ ServicesReady, Worked ─► watching
 //!       └─ DataDownloaded ─► restoring ─ Switched ──────────┘
+//!   switching, watching ─ FailedWithWayBack ─► returning: due ─┬─ SwitchedBack ─► switched ─ Returned ─► done
+//!                                                              └─ WayBackRefused ─► refused
 //!
-//!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, ServicesStarting, ServiceTroubled
+//!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, SiteTried, ServicesStarting, ServiceTroubled
 //!
 //! RESULT
 //!   deploying ─┬─ Worked, ReplacedAfterWorking ──────────────────────────────► succeeded
@@ -14,6 +16,7 @@
 //!       └──────── Retried, ImageFetched ──────────────────────────────┘
 //!
 //!   GivenUp makes any result final. So do RestoreFailed, and a StepFailed that isn't about an image.
+//!   FailedForGood and FailedWithWayBack give a final failure. Crashing only marks a release that has succeeded.
 //! ```
 //!
 //! A release that has nothing to prepare is switched in the transaction that creates it. The events come from a scheduling pass
@@ -22,7 +25,7 @@
 use super::steps::Step;
 use api::model::{
     FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleaseData, ReleasePhase, ReleaseResult,
-    Timestamp, release_text,
+    SiteCheck, StayingService, Timestamp, WayBack, WayBackStep, release_text,
 };
 
 /// Longest reason of a failure. It has room for a health check's output and the advice after it.
@@ -33,7 +36,7 @@ const ROUTE_PATIENCE_MS: u64 = 5_000;
 const QUICK_START_MS: u64 = 2_000;
 
 /// Something that has happened to a release.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Event {
     /// The jobs in [`Release::running_jobs`] have ended.
     JobsEnded,
@@ -70,6 +73,27 @@ pub enum Event {
     Worked,
     /// A service has failed, or a problem has lasted until the next release.
     Failed(FailureCause, Fault),
+    /// The routes and ports have given these answers with all new tasks, and none has regressed.
+    SiteTried(Vec<SiteCheck>),
+    /// The site fails, and the stack doesn't return by itself.
+    FailedForGood(FailureCause, Fault),
+    /// It has failed, and the stack returns to the release with the number `to`.
+    FailedWithWayBack {
+        cause: FailureCause,
+        fault: Fault,
+        to: u32,
+    },
+    /// All services but these have received their earlier configurations.
+    SwitchedBack(Vec<StayingService>),
+    /// The earlier release can't run, for this reason.
+    WayBackRefused(Message),
+    /// The way back has ended with these answers. `problem` names a service that doesn't work, if there is one.
+    Returned {
+        checks: Vec<SiteCheck>,
+        problem: Message,
+    },
+    /// This service has kept crashing since the release succeeded. `None` once that has ended.
+    Crashing(Option<String>),
     /// Another change has taken its place before it had a result.
     Replaced,
     /// The next release begins while this one is still watched, and all its services have worked so far.
@@ -81,7 +105,7 @@ pub enum Event {
 }
 
 /// Object and reason of a failure.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Fault {
     /// Name of a service or a volume; empty for the stack as a whole.
     pub culprit: String,
@@ -98,7 +122,7 @@ impl Fault {
 }
 
 /// A route whose task doesn't answer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ClosedRoute {
     pub fault: Fault,
     /// Time since the task became ready.
@@ -158,6 +182,36 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
             next.phase = ReleasePhase::Watching;
         }
         Event::Failed(cause, fault) => fail(&mut next, cause, fault),
+        Event::SiteTried(checks) => {
+            next.watch.checks = checks;
+            next.watch.awaits_site = false;
+        }
+        Event::FailedForGood(cause, fault) => {
+            fail(&mut next, cause, fault);
+            next.is_final = true;
+        }
+        Event::FailedWithWayBack { cause, fault, to } => {
+            fail(&mut next, cause, fault);
+            next.is_final = true;
+            next.phase = ReleasePhase::Returning;
+            next.way_back = Some(WayBack {
+                to,
+                ..WayBack::default()
+            });
+        }
+        Event::SwitchedBack(stays) => {
+            next.leaving.clear();
+            next.untried.clear();
+            enter(&mut next, WayBackStep::Switched).stays = stays;
+        }
+        Event::WayBackRefused(problem) => {
+            enter(&mut next, WayBackStep::Refused).problem = release_text(problem)
+        }
+        Event::Returned { checks, problem } => {
+            next.watch.checks = checks;
+            enter(&mut next, WayBackStep::Done).problem = release_text(problem);
+        }
+        Event::Crashing(service) => next.watch.crashing = service.unwrap_or_default(),
         Event::Replaced => set_result(&mut next, ReleaseResult::Replaced),
         Event::ReplacedAfterWorking => set_result(&mut next, ReleaseResult::Succeeded),
         Event::GivenUp => {
@@ -169,10 +223,17 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
         Event::Retried { untried } => {
             set_result(&mut next, ReleaseResult::Deploying);
             next.is_final = false;
+            next.watch.awaits_site = !release.watch.checks.is_empty();
             next.untried = untried;
         }
     }
     next
+}
+
+fn enter(release: &mut Release, step: WayBackStep) -> &mut WayBack {
+    let back = release.way_back.get_or_insert_default();
+    back.step = step;
+    back
 }
 
 /// Returns the start of the present trouble. A leader whose clock was ahead may have stored a time in the future.
@@ -196,7 +257,7 @@ fn step_has_failed(
         Step::Save(_) => (FailureCause::Backup, RELEASE_PATIENCE_MS),
         Step::Fetch(_) => (FailureCause::Image, RELEASE_PATIENCE_MS),
         Step::TryRoutes => (FailureCause::Route, ROUTE_PATIENCE_MS),
-        Step::Switch => (FailureCause::Conflict, 0),
+        Step::Switch | Step::Return => (FailureCause::Conflict, 0),
     };
     let since = troubled_since(release, now);
     if is_lasting || release.result == ReleaseResult::Failed || now.since_ms(since) >= patience_ms {

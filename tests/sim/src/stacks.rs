@@ -296,6 +296,8 @@ fn service(
         .collect();
     StackService {
         addresses: BTreeMap::new(),
+        is_built: false,
+        may_go_back: false,
         spec: ServiceSpec {
             name: full.into(),
             stack: Some(stack.into()),

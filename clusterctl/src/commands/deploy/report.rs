@@ -8,11 +8,8 @@ use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::{
-    Command, Cure, FailureCause, Health, Message, ReleasePhase, ReleaseResult, UpdateOrder,
-    UpdateState,
-};
-use api::proto::{DeployStackReply, ListRoutesRequest, ListServicesRequest, ReleaseRow};
+use api::model::{Command, Cure, Message, ReleasePhase, ReleaseResult};
+use api::proto::{DeployStackReply, ListServicesRequest, ReleaseRow};
 use api::wire::StackObject;
 use std::time::Instant;
 
@@ -128,7 +125,7 @@ impl<'a> Report<'a> {
     }
 
     /// Prints the result of a change that works. `line` is the one that scripts read.
-    pub fn success(&self, done: &DeployStackReply, line: String) -> Result<()> {
+    pub async fn success(&self, done: &DeployStackReply, line: String) -> Result<()> {
         let Some(number) = done
             .release
             .or(done.restores)
@@ -136,16 +133,28 @@ impl<'a> Report<'a> {
         else {
             return output::line(line);
         };
-        let place = match few(done.urls.iter().map(String::as_str)) {
-            urls if urls.is_empty() => urls,
-            urls => format!(" at {urls}"),
+        let history = history::fetch(self.client, self.stack)
+            .await
+            .unwrap_or_default();
+        let release = history
+            .releases
+            .into_iter()
+            .find(|release| release.number == number)
+            .unwrap_or_default();
+        let result = if release.is_site_failing || release.live_urls.is_empty() {
+            "deployed".to_owned()
+        } else {
+            format!(
+                "live at {}",
+                few(release.live_urls.iter().map(String::as_str))
+            )
         };
         let restored = done.restores.filter(|earlier| *earlier != number);
         let restored =
             restored.map_or_else(String::new, |earlier| format!(" (a rollback to {earlier})"));
         let seconds = self.begun.elapsed().as_secs().max(1);
         output::line(format!(
-            "Release {number}{restored} is live{place} after {seconds} s."
+            "Release {number}{restored} is {result} after {seconds} s."
         ))
     }
 }
@@ -166,130 +175,49 @@ fn each_object(done: &DeployStackReply) -> Vec<String> {
         .collect()
 }
 
-/// Begins the error of a wait with the state of the release and of the site, and ends it with the way back. `number` is the
-/// release that was followed.
+/// Adds the leader's account of the release to the error of a wait. `number` is the release that was followed.
 pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure: &mut Failure) {
-    let rows = services(client, stack).await;
     let history = history::fetch(client, stack).await.unwrap_or_default();
-    let own = history
-        .releases
-        .iter()
-        .find(|it| number.is_none_or(|number| it.number == number));
-    let has_reached = |it: &&ReleaseRow| {
-        it.known_phase()
-            .is_none_or(|it| it >= ReleasePhase::Switching)
+    let mut releases = history.releases.iter();
+    let Some(own) = releases.find(|release| number.is_none_or(|number| release.number == number))
+    else {
+        return;
     };
-    let is_applied = own.as_ref().is_none_or(has_reached);
-    let release = match own.map(|it| (it.number, it.outcome())) {
-        Some((_, ReleaseResult::Replaced)) if number.is_some() => return,
-        Some((number, ReleaseResult::Failed)) if is_applied => {
-            format!("release {number} has failed")
-        }
-        Some((number, ReleaseResult::Failed)) => {
-            format!("release {number} has failed before it changed any service")
-        }
+    let title = match own.outcome() {
+        ReleaseResult::Replaced if number.is_some() => return,
+        ReleaseResult::Failed if is_applied(own) => format!("release {} has failed", own.number),
+        ReleaseResult::Failed => format!(
+            "release {} has failed before it changed any service",
+            own.number
+        ),
         _ => format!("stack {stack} is not ready"),
     };
-    let running = own
-        .filter(has_reached)
-        .or_else(|| history.releases.iter().find(has_reached));
-    let is_suspect = running.is_some_and(|it| it.outcome() != ReleaseResult::Succeeded);
-    if let Some(target) = history.rollback_to.filter(|_| is_suspect) {
+    failure.facts[0] = format!("{title}: {}", failure.facts[0]);
+    failure.facts.splice(1..1, own.aftermath.iter().cloned());
+
+    let running = if is_applied(own) {
+        Some(own)
+    } else {
+        releases.find(|release| is_applied(release))
+    };
+    let runs_bad_version = running.is_some_and(|release| {
+        release.outcome() != ReleaseResult::Succeeded && !release.is_undone()
+    });
+    if runs_bad_version && let Some(target) = history.rollback_to {
         let purpose = format!("to take the whole stack back to release {target}");
         failure.cure = Cure::new(purpose, Command::stack_rollback(stack));
-    } else if !is_applied {
+    } else if own.is_undone() && !own.suspects.is_empty() {
+        failure.cure = Cure::new(
+            "to read all its output",
+            Command::service_logs(&own.culprit),
+        );
+    } else if own.is_undone() || !is_applied(own) {
         failure.cure = Cure::new("to see the state of the cluster", Command::status());
     }
-    // Its tasks run, and take the route's requests.
-    let is_closed = own.is_some_and(|own| {
-        let mut culprits = rows.iter().filter(|it| it.service.spec.name == own.culprit);
-        is_applied
-            && FailureCause::try_from(own.cause()).is_ok_and(|it| it == FailureCause::Route)
-            && culprits
-                .any(|it| it.running > 0 && it.service.update.iter().all(|it| it.cause.is_none()))
-    });
-    let lasting = || {
-        rows.iter()
-            .filter(|it| !it.service.spec.job && it.wanted > it.completed)
-    };
-    let subject = |names: Vec<String>| {
-        let verb = plural(names.len(), "is", "are");
-        (!names.is_empty()).then(|| format!("{} {verb}", few(names.iter().map(String::as_str))))
-    };
-    // Visitors see the routes, so the services are named only without any.
-    let names = |is_chosen: &dyn Fn(&ServiceRow) -> bool| {
-        let chosen = || {
-            lasting()
-                .filter(|it| is_chosen(it))
-                .map(|it| &it.service.spec)
-        };
-        let routes = chosen()
-            .flat_map(|it| &it.routes)
-            .filter(|it| it.redirect.is_none());
-        let mut names = Vec::from_iter(routes.map(|it| it.url()));
-        if names.is_empty() {
-            names.extend(chosen().map(|it| it.name.clone()));
-        }
-        subject(names)
-    };
-    // The service that had a route may still serve it.
-    let request = ListRoutesRequest {
-        stack: stack.into(),
-        ..ListRoutesRequest::default()
-    };
-    let routes = client.control().list_routes(request).await;
-    let routes = routes.map(|it| it.into_inner().routes).unwrap_or_default();
-    let has_stand_in = |row: &ServiceRow| {
-        let mut own = routes
-            .iter()
-            .filter(|it| it.service == row.service.spec.name);
-        row.running == 0 && own.any(|it| it.ready_tasks > 0)
-    };
-    // The old version doesn't serve the URLs that the release has added.
-    let up = || {
-        let served = routes.iter().filter(|it| {
-            it.ready_tasks > 0 && it.route.iter().all(|route| route.redirect.is_none())
-        });
-        match routes.is_empty() {
-            true => names(&|_| true),
-            false => subject(served.map(|it| it.url.clone()).collect()),
-        }
-    };
-    let culprit = rows
-        .iter()
-        .find(|row| is_applied && own.is_some_and(|own| own.culprit == row.service.spec.name));
-    let update = culprit.and_then(|row| row.service.update.as_ref());
-    // All its tasks were stopped. Those that return may not listen yet.
-    let was_down = update
-        .is_some_and(|update| matches!(update.cause, FailureCause::Crash | FailureCause::Route))
-        && culprit.is_some_and(|row| {
-            let at_once = row.service.spec.update.parallelism;
-            (at_once == 0 || row.wanted <= at_once)
-                && row.service.spec.update.order == UpdateOrder::StopFirst
-                && row.service.spec.served_routes().next().is_some()
-        });
-    let up_text = if was_down { "coming back" } else { "still up" };
-    let returning = culprit.filter(|_| {
-        update.is_some_and(|update| {
-            update.state == UpdateState::RollingBack && !update.cause.is_none()
-        })
-    });
-    let returning =
-        returning.map(|row| format!("{} is going back by itself", row.service.spec.name));
-    let site = returning
-        .or(names(&|it| it.running == 0 && !has_stand_in(it)).map(|it| format!("{it} down")))
-        .or_else(|| {
-            names(&|it| it.health == Some(Health::Fault) && !has_stand_in(it))
-                .map(|it| format!("{it} partly or wholly down"))
-        })
-        // Without a release, the wait may have failed for a route.
-        .or_else(|| {
-            number
-                .and_then(|_| up())
-                .map(|it| format!("{it} {up_text}"))
-        });
-    match site.filter(|_| !is_closed) {
-        Some(site) => failure.facts.insert(0, format!("{release}, and {site}")),
-        None => failure.facts[0] = format!("{release}, and {}", failure.facts[0]),
-    }
+}
+
+fn is_applied(release: &ReleaseRow) -> bool {
+    release
+        .known_phase()
+        .is_none_or(|phase| phase >= ReleasePhase::Switching)
 }

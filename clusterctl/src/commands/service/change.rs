@@ -390,10 +390,10 @@ fn by_name(service: Service, networks: Vec<String>) -> StackService {
     let aliases = attachments.map(|attachment| attachment.aliases);
     let payloads = std::mem::take(&mut spec.template.payloads).into_iter();
     StackService {
-        addresses: Default::default(),
         spec,
         networks: networks.into_iter().zip(aliases).collect(),
         payloads: payloads.map(|payload| payload.file).collect(),
+        ..StackService::default()
     }
 }
 

@@ -66,6 +66,8 @@ struct Row<'a> {
     phase: Option<ReleasePhase>,
     cause: Option<FailureCause>,
     reason: &'a str,
+    /// Release to which the stack has returned after this one failed.
+    returned_to: Option<u32>,
     images: BTreeMap<&'a str, Image<'a>>,
     /// Images that the release before it lacks.
     #[serde(skip)]
@@ -116,6 +118,7 @@ fn row<'a>(release: &'a ReleaseRow, before: Option<&ReleaseRow>) -> Row<'a> {
         phase: release.known_phase(),
         cause: release.failure(),
         reason: &release.reason,
+        returned_to: release.returned_to,
         images: images.map(|it| (it.service.as_str(), image(it))).collect(),
         changed: release.new_images(before),
     }
@@ -146,12 +149,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         ),
         Some(newest) if newest.result == ReleaseResult::Failed => {
             let is_applied = newest.phase.is_none_or(|it| it >= ReleasePhase::Switching);
-            let back = history.rollback_to.filter(|_| is_applied).map(|number| {
-                format!(
-                    "; {} returns to release {number}",
-                    Command::stack_rollback(name)
-                )
-            });
+            let back = history
+                .rollback_to
+                .filter(|_| is_applied && !history.releases[0].is_undone())
+                .map(|number| {
+                    format!(
+                        "; {} returns to release {number}",
+                        Command::stack_rollback(name)
+                    )
+                });
             let (number, reason) = (newest.number, newest.reason);
             let back = back.unwrap_or_default();
             let when = if is_applied {
@@ -160,6 +166,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 " before it changed any service"
             };
             crate::screen::remark(format!("Release {number} has failed{when}: {reason}{back}"));
+            history.releases[0]
+                .aftermath
+                .iter()
+                .for_each(crate::screen::remark);
         }
         Some(Row {
             number,

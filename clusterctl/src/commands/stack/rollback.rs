@@ -119,10 +119,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if !done.kept_data.is_empty() {
         screen::remark(format!("Not restored: {}.", output::join(&done.kept_data)));
     }
-    report.success(
-        &done,
-        format!("Stack {name} is back at release {number}: all tasks run."),
-    )
+    report
+        .success(
+            &done,
+            format!("Stack {name} is back at release {number}: all tasks run."),
+        )
+        .await
 }
 
 /// Prints what each volume loses.

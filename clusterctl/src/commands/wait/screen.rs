@@ -111,7 +111,24 @@ impl<'a> Screen<'a> {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring) => {
                 self.progress.show(&release.activity)
             }
+            Some(ReleasePhase::Returning) => {
+                self.starts.clear();
+                if release.is_returning {
+                    self.progress.show(&format!(
+                        "release {} has failed; going back",
+                        release.number
+                    ));
+                }
+            }
             _ => self.show(rows).await,
+        }
+        for suspect in &release.suspects {
+            if let Ok(task) = api::convert::task_id(&suspect.id)
+                && !self.is_quiet
+                && self.failed.insert(task)
+            {
+                self.print_output(task, &suspect.name).await;
+            }
         }
         if release.failure().is_none() && !release.reason.is_empty() && self.starts.is_empty() {
             self.progress.show(&release.reason);
@@ -203,7 +220,7 @@ impl<'a> Screen<'a> {
             && updates().next().is_some()
             && updates().all(|state| state == api::model::UpdateState::Updating)
         {
-            self.print_once(&message!("The new version is live."));
+            self.print_once(&message!("The new tasks are running."));
         }
         let mut status = match counts.len() {
             _ if worst == Stage::Watched && is_updating => {

@@ -176,6 +176,7 @@ impl Waiting<'_> {
         match release.outcome() {
             ReleaseResult::Succeeded => Ok(true),
             ReleaseResult::Deploying => Ok(false),
+            ReleaseResult::Failed if release.is_returning => Ok(false),
             ReleaseResult::Failed if release.is_retried && has_timeout => Ok(false),
             ReleaseResult::Failed => {
                 // A user who is limited to some stacks gets no reason.

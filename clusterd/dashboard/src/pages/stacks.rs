@@ -58,8 +58,12 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     let history = session.releases(name).await.unwrap_or_default();
     let source = super::source::card(session, name).await;
     let may_roll_back = session.may("RollbackStack");
+    let is_back = history
+        .releases
+        .first()
+        .is_some_and(|newest| newest.is_undone());
     let buttons = html! {
-        @if let Some(number) = history.rollback_to.filter(|_| may_roll_back) {
+        @if let Some(number) = history.rollback_to.filter(|_| may_roll_back && !is_back) {
             (releases::rollback(&format!("Roll back to release {number}"), name, number))
         }
         a.button href=(link("events", &[("search", name)])) { "Events" }

@@ -40,6 +40,7 @@ pub fn card(stack: &str, history: &ListReleasesReply, may_roll_back: bool) -> Ma
                     div { (release_description(release.restores, &release.message)) }
                     @if !release.activity.is_empty() { div.muted { (release.activity) } }
                     @if !release.reason.is_empty() { div.muted { (parts::prose(&release.reason)) } }
+                    @for line in &release.aftermath { div.muted { (line) } }
                 }
                 td { @if may_roll_back && at > 0 { (rollback("Roll back", stack, release.number)) } }
             }

@@ -1,10 +1,11 @@
 //! Records a deploy or a rollback as a release of its stack, and removes old releases. Pure.
 
-use super::Plan;
+use super::{Plan, watch};
 use crate::refusal::{OLD_MANAGER, Refusal};
+use crate::site::Measurement;
 use api::model::{
-    LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleaseResult,
-    Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
+    LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, Leaving, Message, RELEASES_KEPT, Release, ReleaseData,
+    ReleaseResult, Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -25,6 +26,8 @@ pub struct Author {
     pub notices: Vec<u64>,
     /// Commit of the stack's source; empty for a user.
     pub commit: String,
+    /// Answers of the stack just before the request. Without them, the release sends no probes.
+    pub site: Option<Measurement>,
 }
 
 fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
@@ -89,6 +92,12 @@ impl Plan {
             data,
             ..Release::default()
         };
+        if before.level() >= LEVEL_0_6 {
+            release.watch = std::mem::take(&mut self.watch);
+            if let Some(measured) = &author.site {
+                watch::add_site(before, &mut release, measured);
+            }
+        }
         self.reply.release = Some(release.number);
         if let Some(preparing) = self.preparing(before, &release) {
             if before.level() >= LEVEL_0_5 {
@@ -125,7 +134,7 @@ impl Plan {
         let lists = [&reply.created, &reply.updated, &reply.removed];
         lists.iter().any(|list| !list.is_empty())
             || newest.is_some_and(|last| match reply.restores {
-                _ if !last.is_applied() => true,
+                _ if !last.is_applied() || last.way_back.is_some() => true,
                 // Without a release, the next rollback would have the same target.
                 Some(to) => last.number != to && last.restores != Some(to),
                 // The file has caught up with changes by hand, and a later rollback should return to it.
@@ -142,13 +151,14 @@ impl Plan {
             transition(closed.as_ref().unwrap_or(release), Event::GivenUp, self.at)
         });
         let last = before.applied_releases(stack).next();
-        let found = Release {
+        let mut found = Release {
             stack: stack.to_owned(),
             number: newest.map_or(0, |it| it.number) + 1,
             message: "the stack as other commands had left it".into(),
             services: specs(before, stack, last.map_or(&[], |last| &last.leaving)),
             ..Release::default()
         };
+        watch::add_services(before, before, &mut found, self.at);
         // Such as Docker's client, `service update`, or an earlier version of clusterd.
         let is_unrecorded = last.is_none_or(|last| {
             (last.result == ReleaseResult::Succeeded && before.has_left(last))
@@ -197,6 +207,7 @@ impl Plan {
         release.services = specs(&self.state, &stack, &self.leaving);
         release.leaving = std::mem::take(&mut self.leaving);
         release.untried = changed_routes(&self.state, &release);
+        watch::add_services(before, &self.state, &mut release, self.at);
         // A rollback keeps a number of replicas that was set by hand, but that is no part of a release.
         let mut earlier = before.releases(&stack).map(|it| it.content);
         let target = earlier.find(|it| Some(it.number) == release.restores);

@@ -49,6 +49,9 @@ pub fn keep(state: &State, name: &str, at: Timestamp) -> Option<Op> {
         }
         release.is_final |= release.is_open();
         release.leaving.clear();
+        if release.is_returning() {
+            release.way_back = None;
+        }
     }
     let has_worked = releases
         .iter()

@@ -100,6 +100,7 @@ pub fn rollback(
         user: author.user.clone(),
         message: author.message.clone(),
         commit: String::new(),
+        site: author.site.clone(),
         notices: (state.releases(request.stack).take(1))
             .flat_map(|last| last.content.notices.iter().copied())
             .collect(),
@@ -184,6 +185,17 @@ impl Plan {
     ) {
         // The version that is left must not meet the restored data, so none of its services waits for this release to work.
         self.removals(stack, stopped.is_empty());
+        self.restore_services(before, stack, stopped, new_id);
+    }
+
+    /// Does the same as [`Self::roll_back`], but leaves the services alone that `stack` lacks.
+    pub(super) fn restore_services(
+        &mut self,
+        before: &State,
+        stack: &StackSpec,
+        stopped: &[String],
+        new_id: &mut impl FnMut() -> u128,
+    ) {
         self.find_failing_over(stack);
         self.release_routes(stack);
         for (name, service) in &stack.services {
@@ -217,7 +229,7 @@ impl Plan {
     }
 
     /// Returns the stack as the rollback leaves it.
-    fn restored(&mut self, release: &Release, with_data: bool) -> StackSpec {
+    pub(super) fn restored(&mut self, release: &Release, with_data: bool) -> StackSpec {
         let state = self.state.clone();
         let current = state.applied_releases(&release.stack).next();
         let mut specs = release.services.clone();

@@ -14,6 +14,8 @@ fn service(stack: &str, name: &str, networks: &[&str]) -> (String, StackService)
         .collect();
     let service = StackService {
         addresses: BTreeMap::new(),
+        is_built: false,
+        may_go_back: false,
         spec,
         networks,
         payloads: vec![],

@@ -59,7 +59,10 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
-        is_on_trial,
+        is_on_trial: is_on_trial
+            || service.is_some_and(|service| {
+                state.is_current(service, task) && state.revertible_release(service).is_some()
+            }),
         awaited_routes,
         later_files: service
             .map(|service| state.later_project_files(service, template))

@@ -78,6 +78,7 @@ impl<'a> Causes<'a> {
             (_, Kind::TasksMissing | Kind::Starting) => {
                 by_peer().or_else(|| self.of_tasks(service()?))
             }
+            (SubjectKind::Stack, Kind::Update) => self.commit(&object.stack),
             (_, Kind::Update) => self
                 .awaited(service()?)
                 .or_else(|| self.commit(&object.stack)),

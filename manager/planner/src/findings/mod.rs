@@ -11,6 +11,7 @@
 //! and port of a finding stay the same while its problem lasts.
 
 pub mod acknowledged;
+pub mod aftermath;
 pub mod alerts;
 pub mod archives;
 pub mod backups;

@@ -1,9 +1,9 @@
 //! Findings about releases: their phase, and the failures that no service shows.
 
-use api::findings::event_severity;
+use api::findings::{event_severity, sentence};
 use api::model::{
     Command, Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, Severity, Subject,
-    SubjectKind, Timestamp,
+    SubjectKind, Timestamp, WayBackStep,
 };
 use api::state::State;
 use api::text::few;
@@ -14,7 +14,11 @@ pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> 
     current(state).filter_map(move |release| {
         let (stack, number) = (&release.stack, release.number);
         let (severity, text, cures) = match release.result {
-            ReleaseResult::Succeeded | ReleaseResult::Replaced => return None,
+            ReleaseResult::Replaced => return None,
+            ReleaseResult::Succeeded => late_crash(state, release)?,
+            ReleaseResult::Failed if release.is_applied() && release.is_final => {
+                final_failure(state, release, now)?
+            }
             ReleaseResult::Deploying => {
                 let details = [steps::activity(release), release.reason.to_string()];
                 let details = String::from_iter(
@@ -43,6 +47,74 @@ pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> 
             cures,
         ))
     })
+}
+
+fn late_crash(state: &State, release: &Release) -> Option<(Severity, String, Vec<Cure>)> {
+    let service = &release.watch.crashing;
+    if service.is_empty() {
+        return None;
+    }
+    let text = format!("has succeeded, but {service} has kept crashing since");
+    Some((
+        Severity::Warning,
+        text,
+        vec![rollback(state, &release.stack)?],
+    ))
+}
+
+/// Describes a release that its site has failed, or whose stack returns.
+fn final_failure(
+    state: &State,
+    release: &Release,
+    now: Timestamp,
+) -> Option<(Severity, String, Vec<Cure>)> {
+    if state.is_mended(release) {
+        return None;
+    }
+    let ended_at = state
+        .record::<Release>(&release.record_name())?
+        .meta
+        .updated_at;
+    let is_undone = release
+        .way_back
+        .as_ref()
+        .is_some_and(|back| back.step != WayBackStep::Refused && back.stays.is_empty());
+    // An alert waits for the result of the way back.
+    let severity = if release.is_returning() {
+        Severity::Note
+    } else if is_undone {
+        event_severity(ended_at, now)?
+    } else {
+        Severity::Warning
+    };
+
+    let mut text = format!("has failed: {}", release.reason.cause());
+    if release.way_back.is_some() {
+        text.extend(
+            super::aftermath::lines(state, release)
+                .iter()
+                .map(|line| format!(". {}", sentence(line, '.').trim_end_matches('.'))),
+        );
+    }
+    let mut cures = vec![match state.service_by_name(&release.culprit) {
+        Some(_) => Cure::new(
+            "read its output, then correct the cause and deploy again",
+            Command::service_logs(&release.culprit),
+        ),
+        None => Cure::by_hand(release.cause.advice()),
+    }];
+    if !is_undone {
+        cures.extend(rollback(state, &release.stack));
+    }
+    Some((severity, text, cures))
+}
+
+fn rollback(state: &State, stack: &str) -> Option<Cure> {
+    let purpose = format!(
+        "to go back to release {}",
+        state.rollback_target(stack)?.number
+    );
+    Some(Cure::new(purpose, Command::stack_rollback(stack)))
 }
 
 fn history(stack: &str) -> Cure {
@@ -96,12 +168,7 @@ fn failure(
             )
         }
         true if is_closed => {
-            let back = state.rollback_target(stack).map(|it| {
-                Cure::new(
-                    format!("to go back to release {}", it.number),
-                    Command::stack_rollback(stack),
-                )
-            });
+            let back = rollback(state, stack);
             (
                 Severity::Fault,
                 format!("has failed: {reason}"),

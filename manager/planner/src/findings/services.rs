@@ -15,8 +15,8 @@ use super::down_node;
 use super::slots::{slots, trouble};
 use api::findings::{has_no_node, is_slow_start, of_update, tasks_missing};
 use api::model::{
-    CRASH_LOOP_MS, Command, Cure, Finding, FindingKind as Kind, Message, Service, Severity,
-    Subject, Task, TaskState, Timestamp,
+    CRASH_LOOP_MS, Command, Cure, Finding, FindingKind as Kind, Message, ReleaseResult, Service,
+    Severity, Subject, Task, TaskState, Timestamp,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -177,6 +177,9 @@ fn judge<'a>(
     now: Timestamp,
 ) -> Option<Slot<'a>> {
     if let Some(at) = tasks.iter().position(|task| state.is_ready(task)) {
+        if has_passed_release(state, service, tasks[at]) {
+            return Some(Slot::Healthy);
+        }
         let ended = crashed_before(tasks[at], &tasks[at + 1..], now);
         return Some(ended.map_or(Slot::Healthy, Slot::Restarted));
     }
@@ -199,6 +202,26 @@ fn judge<'a>(
     };
     let failed = tasks.iter().copied().find(is_over).filter(is_failure);
     Some(failed.map_or(Slot::Starting(last), Slot::Failed))
+}
+
+/// Returns true if a release, or its way back, has watched a task and found that it works. Its predecessors may have ended
+/// because their database was being replaced.
+fn has_passed_release(state: &State, service: &Service, task: &Task) -> bool {
+    let newest = service
+        .spec
+        .stack
+        .as_deref()
+        .and_then(|stack| state.releases(stack).next());
+    newest.is_some_and(|stored| {
+        let release = stored.content;
+        let is_back = release.returned().is_some_and(|back| {
+            !release.is_returning() && back.problem.is_empty() && back.stays.is_empty()
+        });
+        (release.result == ReleaseResult::Succeeded || is_back)
+            && stored.meta.revision > task.meta.revision
+            && release.watch.crashing.is_empty()
+            && !release.watch.broken_before.contains(&service.spec.name)
+    })
 }
 
 /// Returns the predecessor of a task that hasn't run for long, if that ended by itself before it had run for long.

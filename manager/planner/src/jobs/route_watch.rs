@@ -1,4 +1,4 @@
-//! Fails an update if real requests fail that worked before.
+//! Fails an update if real requests fail that worked before. A release that can return has its own watch: [`crate::release::watch`].
 
 use super::agenda::History;
 use super::failure::Outcome;
@@ -31,9 +31,17 @@ pub fn is_watched(service: &Service) -> bool {
             .is_some_and(|it| it.state == UpdateState::Updating)
 }
 
+fn is_watched_with_stack(state: &State, service: &Service) -> bool {
+    state
+        .revertible_release(service)
+        .is_some_and(|release| release.watch.awaits_site)
+}
+
 impl Rules for Job {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let watched = state.routed_services().filter(|it| is_watched(it));
+        let watched = state
+            .routed_services()
+            .filter(|service| is_watched(service) && !is_watched_with_stack(state, service));
         Due::new(watched.map(|it| Self(it.id, it.template_revision)))
     }
 
@@ -43,14 +51,32 @@ impl Rules for Job {
 }
 
 /// The responses of a service's tasks, the oldest first.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Seen {
     /// Responses of the last revision that worked.
     earlier: Vec<RouteRequest>,
     new: Vec<RouteRequest>,
 }
 
+/// Appends a request, and keeps only the latest ones.
+fn push(list: &mut Vec<RouteRequest>, request: RouteRequest) {
+    list.push(request);
+    list.drain(..list.len().saturating_sub(REQUESTS_MAX));
+}
+
 impl Seen {
+    pub fn add_earlier(&mut self, request: RouteRequest) {
+        push(&mut self.earlier, request);
+    }
+
+    pub fn add_new(&mut self, request: RouteRequest) {
+        push(&mut self.new, request);
+    }
+
+    pub fn forget_new(&mut self) {
+        self.new.clear();
+    }
+
     pub fn add(&mut self, state: &State, service: &Service, mut requests: Vec<RouteRequest>) {
         let (mut current, mut proven) = (BTreeSet::new(), BTreeSet::new());
         let worked = service.previous.as_ref().map(|spec| &spec.template);
@@ -69,12 +95,12 @@ impl Seen {
             it.error.is_empty() && (current.contains(&it.task) || proven.contains(&it.task))
         });
         requests.sort_by_key(|it| it.at);
-        let (new, earlier): (Vec<_>, Vec<_>) = requests
-            .into_iter()
-            .partition(|it| current.contains(&it.task));
-        for (list, more) in [(&mut self.new, new), (&mut self.earlier, earlier)] {
-            list.extend(more);
-            list.drain(..list.len().saturating_sub(REQUESTS_MAX));
+        for request in requests {
+            if current.contains(&request.task) {
+                self.add_new(request);
+            } else {
+                self.add_earlier(request);
+            }
         }
         // Nor do errors while another service of the stack, such as the database, is being replaced.
         let is_away = |other: &Service| {
@@ -92,7 +118,7 @@ impl Seen {
         }
     }
 
-    /// Returns the reason to fail the update: at least half of the requests fail that the earlier tasks rarely failed.
+    /// Returns the predicate of a sentence about the failure, if at least half of the requests fail that the earlier tasks rarely failed.
     pub fn verdict(&self) -> Option<String> {
         // A program answers with 503 while it starts, or during maintenance.
         let fails = |it: &RouteRequest| it.status >= 500 && it.status != 503;
@@ -120,8 +146,16 @@ impl Seen {
             && 2 * failed.len() >= known.len()
             && last.at.saturating_sub(first.at) >= SPAN_MIN_MS;
         is_failure.then(|| {
-            let page = inert(&printable_within(&format!("{} {}{}", last.method, last.host, last.path), 100));
-            format!("its new tasks failed {} of {} requests that worked before, such as {page:?} with status {}", failed.len(), known.len(), last.status)
+            let page = inert(&printable_within(
+                &format!("{} {}{}", last.method, last.host, last.path),
+                100,
+            ));
+            format!(
+                "failed {} of {} requests that worked before, such as {page:?} with status {}",
+                failed.len(),
+                known.len(),
+                last.status
+            )
         })
     }
 }

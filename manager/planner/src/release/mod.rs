@@ -2,7 +2,10 @@
 
 pub mod restore_point;
 pub mod routes;
+pub mod suspects;
 mod switch;
+pub mod watch;
+pub mod way_back;
 
 pub use switch::Switch;
 
@@ -110,7 +113,7 @@ impl Job {
                     message!("the backup of {name} before the release has failed: {cause}");
                 Some(Fault::new(name, reason))
             }
-            Step::TryRoutes | Step::Switch => None,
+            Step::TryRoutes | Step::Switch | Step::Return => None,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The checks after a release.
 
-use super::file::{DATABASE, STACK, UPLOADS, Version};
+use super::file::{DATABASE, STACK, UPLOADS, Version, version_in};
 use super::history::Flaw;
 use super::order::Goal;
 use super::world::{AllData, World};
 use crate::edits::{Checked, fault};
-use api::model::{Finding, ReleaseResult, ServiceSpec, Severity};
+use api::model::{Finding, ReleaseResult, ServiceSpec, Severity, WayBackStep};
 use planner::findings::releases::findings as release_findings;
 use planner::findings::services::findings as service_findings;
 use std::collections::BTreeSet;
@@ -114,6 +114,7 @@ pub fn check_result(
         "a good release succeeds",
         text.clone(),
     )?;
+    check_way_back(world)?;
     if is_rollback && !can_read {
         // The user has asked to leave the only version that can read the data.
         return Ok(());
@@ -146,5 +147,46 @@ pub fn check_result(
         )?;
         world.count("check: a failure while preparing changed nothing");
     }
+    Ok(())
+}
+
+/// Checks that each container has the version of the earlier release after a return, unless its service stays for its data.
+fn check_way_back(world: &mut World) -> Checked {
+    const CHECK: &str = "a stack returns as a whole";
+    let Some(back) = world.newest().and_then(|release| release.way_back.clone()) else {
+        return Ok(());
+    };
+    ensure(
+        back.step == WayBackStep::Done,
+        CHECK,
+        format!("it ends with {back:?}"),
+    )?;
+    if !back.stays.is_empty() {
+        world.count("check: a service stayed with its data");
+    }
+    // A rolling update pauses if the earlier version can't read migrated data.
+    if !back.problem.is_empty() {
+        return Ok(());
+    }
+    let target = world
+        .cluster
+        .state
+        .applied_releases(STACK)
+        .find(|release| release.number == back.to);
+    for container in world
+        .containers
+        .values()
+        .filter(|container| !back.leaves_out(&container.service))
+    {
+        let spec = target.and_then(|release| release.service(&container.service));
+        let is_back = spec
+            .is_some_and(|spec| version_in(&spec.template.container.image) == container.version);
+        ensure(
+            is_back,
+            CHECK,
+            format!("{} runs version {}", container.service, container.version),
+        )?;
+    }
+    world.count("check: a whole stack returned");
     Ok(())
 }

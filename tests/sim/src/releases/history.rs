@@ -25,6 +25,8 @@ pub struct Shape {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
     Crash,
+    /// The application is healthy, and answers each request with 500.
+    Errors,
     /// The application never listens, and never gets healthy.
     Hang,
     WrongPort,
@@ -38,7 +40,8 @@ pub enum Flaw {
     CrashingDatabase,
 }
 
-pub const FLAWS: [Flaw; 9] = [
+pub const FLAWS: [Flaw; 10] = [
+    Flaw::Errors,
     Flaw::Crash,
     Flaw::Hang,
     Flaw::WrongPort,

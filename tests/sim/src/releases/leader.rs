@@ -10,9 +10,10 @@ use api::state::Op;
 use planner::jobs::agenda::{Agenda, Task};
 use planner::jobs::failure::{Cause, Failure};
 use planner::jobs::{Rules, restores};
-use planner::release::{self, Report, Switch, restore_point, routes};
+use planner::release::{self, Report, Switch, restore_point, routes, watch};
 use scheduler::releases::steps::Step;
 use scheduler::volumes::restores::volumes_of;
+use std::collections::BTreeMap;
 
 /// Duration of a pull, and of a backup.
 const STEP_MS: u64 = 1_500;
@@ -31,6 +32,8 @@ pub struct Jobs {
     steps: Agenda<release::Job, Run>,
     switches: Agenda<Switch, Run>,
     restores: Agenda<restores::Job, Run>,
+    watches: Agenda<watch::Job, Run>,
+    watchers: BTreeMap<watch::Job, watch::Watcher>,
 }
 
 impl Jobs {
@@ -41,6 +44,10 @@ impl Jobs {
             let ops = job.ops(&cluster.state, cluster.now, || cluster.random.id());
             Some((ops, Ok(())))
         })?;
+        advance(&mut self.watches, world, |world, job, _| {
+            let ops = world.watch_site(job, self.watchers.entry(job.clone()).or_default())?;
+            Some((ops, Ok(())))
+        })?;
         advance(&mut self.restores, world, World::restore)
     }
 }
@@ -49,7 +56,7 @@ impl Jobs {
 fn advance<J: Rules>(
     agenda: &mut Agenda<J, Run>,
     world: &mut World,
-    perform: fn(&mut World, &J, Timestamp) -> Progress,
+    mut perform: impl FnMut(&mut World, &J, Timestamp) -> Progress,
 ) -> Checked {
     let (now, mut ended) = (world.now(), Vec::new());
     let now_ms = now.since_ms(Timestamp(0));
@@ -100,6 +107,7 @@ impl World {
         let is_reached = self.reach(*state.nodes().keys().next()?);
         let done = match &job.step {
             Step::Switch => return None,
+            Step::Return => Ok(self.switch_back(release.content)),
             Step::TryRoutes => {
                 if routes::awaits_tasks(state, release.content, now) {
                     return None;

@@ -14,6 +14,7 @@ mod history;
 mod leader;
 mod nodes;
 mod order;
+mod site;
 mod user;
 mod world;
 
@@ -34,10 +35,18 @@ pub static KINDS: LazyLock<Vec<String>> = LazyLock::new(|| {
         "check: a rollback kept the start order",
         "check: a rollback restored the data",
         "check: a way out was taken",
+        "check: a whole stack returned",
+        "check: a service stayed with its data",
     ];
     let mut kinds = Vec::from_iter(others.map(String::from));
     kinds.extend(FLAWS.map(|flaw| format!("step: {flaw:?}")));
-    for phase in ["Preparing", "Restoring", "Switching", "Watching"] {
+    for phase in [
+        "Preparing",
+        "Restoring",
+        "Switching",
+        "Watching",
+        "Returning",
+    ] {
         kinds.extend(INTERRUPTIONS.map(|kind| format!("interruption: {kind:?} in {phase}")));
     }
     kinds

@@ -38,7 +38,7 @@ pub struct Container {
     stops_at: Option<Timestamp>,
     /// Time at which it ends, because of data that it can't read.
     fails_at: Option<Timestamp>,
-    has_written: bool,
+    pub has_written: bool,
 }
 
 impl Container {

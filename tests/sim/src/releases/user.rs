@@ -140,7 +140,11 @@ impl User {
     }
 
     fn plan(&mut self, request: Request) -> Checked<Result<(Vec<Op>, DeployStackReply), Refusal>> {
-        let (cluster, author) = (&mut self.world.cluster, &Author::default());
+        let author = &Author {
+            site: Some(self.world.measure()),
+            ..Author::default()
+        };
+        let cluster = &mut self.world.cluster;
         let (state, now, ids) = (&cluster.state, cluster.now, || cluster.random.id());
         let planned = match request {
             Request::Deploy(file) => {

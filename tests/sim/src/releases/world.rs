@@ -2,7 +2,7 @@
 
 use super::KINDS;
 use super::file::{DATABASE, File, STACK, Version, WEB};
-use super::history::Interruption;
+use super::history::{Flaw, Interruption};
 use super::leader::Jobs;
 use super::nodes::Container;
 use super::order::Goal;
@@ -164,6 +164,7 @@ impl World {
         let versions = reached.map(|task| self.containers[&task.id].version);
         versions
             .filter(|version| self.is_readable(&self.files[version]))
+            .filter(|version| self.files[version].flaw != Some(Flaw::Errors))
             .collect()
     }
 
@@ -244,17 +245,16 @@ impl World {
         let Some(release) = self.newest() else { return };
         let (number, result, phase) = (release.number, release.result, release.phase);
         let line = format!(
-            "release {number}: {result:?} in {phase:?} {}",
-            release.reason
+            "release {number}: {result:?} in {phase:?} {} {:?}",
+            release.reason, release.way_back
         );
+        let is_awaited = result == ReleaseResult::Deploying || release.is_returning();
         if line == *known {
             return;
         }
         match (result, self.ended) {
             (_, Some(_)) => {}
-            (ReleaseResult::Deploying, None) => {
-                _ = self.phases.entry(phase).or_insert(self.cluster.now)
-            }
+            (_, None) if is_awaited => _ = self.phases.entry(phase).or_insert(self.cluster.now),
             (_, None) => self.ended = Some((result, self.now())),
         }
         self.note(line.clone());

@@ -160,6 +160,8 @@ fn service(name: &str, volumes: &[&str], lease_ms: u64) -> StackService {
             ..ServiceSpec::default()
         },
         addresses: BTreeMap::new(),
+        is_built: false,
+        may_go_back: false,
         networks: BTreeMap::new(),
         payloads: Vec::new(),
     }

@@ -1,0 +1,61 @@
+//! Plans the return of a failed release's stack, with the rules of a rollback.
+
+use super::Plan;
+use super::switch::as_file;
+use crate::refusal::Refusal;
+use api::model::{Release, ServiceSpec, StayingService, Timestamp};
+use api::state::{Op, State};
+use scheduler::access_rules;
+use scheduler::releases::{Event, record};
+
+/// Returns the transaction that gives all services their configurations of `target`, except those in `stays`.
+///
+/// # Errors
+/// If `target` needs something that is gone, or that another service has now.
+pub fn way_back(
+    state: &State,
+    failed: &Release,
+    target: &Release,
+    stays: Vec<StayingService>,
+    at: Timestamp,
+    mut new_id: impl FnMut() -> u128,
+) -> Result<Vec<Op>, Refusal> {
+    let mut plan = Plan::new(state, at, false);
+    plan.reply.restores = Some(target.number);
+    let present: Vec<&ServiceSpec> = state
+        .services_of_stack(&failed.stack)
+        .map(|service| &service.spec)
+        .collect();
+
+    let restored = plan.restored(target, false).services.into_values();
+    let mut returning: Vec<ServiceSpec> = restored.map(|service| service.spec).collect();
+    returning.retain(|spec| stays.iter().all(|staying| staying.service != spec.name));
+    access_rules::keep(&mut returning, &present);
+
+    let mut remaining = returning.clone();
+    for spec in present {
+        // A route that keeps its new `forward_auth` needs that service.
+        let is_new_checker =
+            target.service(&spec.name).is_none() && checks_logins(state, &returning, &spec.name);
+        if is_new_checker || stays.iter().any(|staying| staying.service == spec.name) {
+            remaining.push(spec.clone());
+        }
+    }
+    plan.removals(&as_file(state, failed, remaining), false);
+    plan.restore_services(state, &as_file(state, failed, returning), &[], &mut new_id);
+
+    let mut ops = plan.result()?.ops;
+    ops.extend(record(state, failed, Event::SwitchedBack(stays), at));
+    Ok(ops)
+}
+
+/// Returns true if a route of these services has the named one as its `forward_auth`.
+fn checks_logins(state: &State, specs: &[ServiceSpec], name: &str) -> bool {
+    specs.iter().any(|spec| {
+        let mut checkers = spec
+            .routes
+            .iter()
+            .filter_map(|route| state.checker(spec, route.forward_auth.as_ref()?));
+        checkers.any(|checker| checker.spec.name == name)
+    })
+}

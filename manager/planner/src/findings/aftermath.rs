@@ -1,0 +1,170 @@
+//! Describes the stored result of a release, for `deploy`, `status` and the dashboard alike.
+
+use api::model::{
+    AnswerKind, Message, Release, ReleaseResult, SiteCheck, StayingService, WayBack, WayBackStep,
+};
+use api::state::State;
+use api::text::few;
+use api::{message, warning};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Largest number of routes and ports in one line.
+const CHECKS_MAX: usize = 3;
+
+/// Returns the lines about what runs after a release that has not succeeded.
+#[must_use]
+pub fn lines(state: &State, release: &Release) -> Vec<Message> {
+    match &release.way_back {
+        _ if release.result == ReleaseResult::Succeeded => Vec::new(),
+        Some(back) => {
+            let mut lines = vec![of_way_back(release, back)];
+            lines.extend(
+                back.stays
+                    .iter()
+                    .map(|staying| of_staying(release, back, staying)),
+            );
+            let is_down = !back.problem.is_empty()
+                || release.watch.checks.iter().any(SiteCheck::has_regressed);
+            if is_down && release.restore_point().next().is_some() {
+                lines.push(message!(
+                    "the volumes have kept their present data";
+                    "if release {} can't read that, return the data too: {command}", back.to => stack_rollback_data(back.to.into(), &release.stack)
+                ));
+            }
+            lines
+        }
+        None => running_versions(state, &release.stack),
+    }
+}
+
+fn of_way_back(release: &Release, back: &WayBack) -> Message {
+    let to = back.to;
+    let problem = back.problem.cause();
+    let stack = if back.stays.is_empty() {
+        format!("stack {}", release.stack)
+    } else {
+        format!("the rest of stack {}", release.stack)
+    };
+    match back.step {
+        WayBackStep::Due | WayBackStep::Switched => {
+            message!("{stack} is returning to release {to}")
+        }
+        WayBackStep::Refused => {
+            message!("{stack} can't return to release {to} by itself: {problem}")
+        }
+        WayBackStep::Done if !problem.is_empty() => {
+            message!("{stack} is back on release {to}, but {problem}")
+        }
+        WayBackStep::Done => message!(
+            "{stack} is back on release {to}{}",
+            answers(&release.watch.checks)
+        ),
+    }
+}
+
+/// Returns the end of a sentence with the failed answers, or else with the others.
+fn answers(checks: &[SiteCheck]) -> String {
+    let is_failing = checks.iter().any(|check| check.after.fails());
+    let shown = checks.iter().filter(|check| {
+        check.after.kind != AnswerKind::Untried && check.after.fails() == is_failing
+    });
+    let texts: Vec<String> = shown
+        .take(CHECKS_MAX)
+        .map(|check| format!("{} {}", check.title(), check.after))
+        .collect();
+    if texts.is_empty() {
+        return String::new();
+    }
+    format!(
+        ", {} {}",
+        if is_failing { "but" } else { "and" },
+        texts.join(", ")
+    )
+}
+
+fn of_staying(release: &Release, back: &WayBack, staying: &StayingService) -> Message {
+    let StayingService {
+        service,
+        path,
+        is_new_data,
+    } = staying;
+    let risk = if *is_new_data {
+        "doesn't mount them"
+    } else {
+        "may be unable to read them"
+    };
+    message!(
+        "service {service} stays on release {}, because it may have changed the files at {path}, and release {} {risk}",
+        release.number,
+        back.to
+    )
+}
+
+/// Returns a line for each release that has ready tasks, and one for the services without any.
+fn running_versions(state: &State, stack: &str) -> Vec<Message> {
+    let mut by_release = BTreeMap::<u32, BTreeSet<&str>>::new();
+    let mut down = Vec::new();
+    for service in state
+        .services_of_stack(stack)
+        .filter(|service| !service.spec.job)
+    {
+        let name = service.spec.name.as_str();
+        let ready: Vec<_> = state
+            .tasks_of_service(service.id)
+            .filter(|task| state.is_ready(task))
+            .collect();
+        if ready.is_empty() && state.desired_tasks(service) > 0 {
+            down.push(name);
+        }
+        for number in ready
+            .iter()
+            .filter_map(|task| state.release_of(service, state.template(task)?))
+        {
+            by_release.entry(number).or_default().insert(name);
+        }
+    }
+    let mut lines = Vec::new();
+    if !down.is_empty() {
+        lines.push(message!("no task of {} is ready", few(down)));
+    }
+    lines.extend(
+        by_release
+            .into_iter()
+            .map(|(number, names)| message!("release {number} runs in {}", few(names))),
+    );
+    lines
+}
+
+/// Returns the warnings about a release that has succeeded although something doesn't work.
+#[must_use]
+pub fn warnings(release: &Release) -> Vec<Message> {
+    if release.result != ReleaseResult::Succeeded {
+        return Vec::new();
+    }
+    let mut warnings: Vec<Message> = release.watch.checks.iter().filter_map(of_check).collect();
+    if !release.watch.broken_before.is_empty() {
+        let names = few(release.watch.broken_before.iter().map(String::as_str));
+        warnings.push(warning!(
+            "service {names} failed before this release, and didn't count for its result"
+        ));
+    }
+    warnings
+}
+
+fn of_check(check: &SiteCheck) -> Option<Message> {
+    let SiteCheck { before, after, .. } = check;
+    let title = check.title();
+    match after.status {
+        503 => Some(warning!(
+            "{title} {after}, which counts as a maintenance page"
+        )),
+        404 if before.works() && before != after => Some(warning!(
+            "{title} {before} before the release, and {after} after it"
+        )),
+        _ if after.fails() && before.fails() => Some(warning!(
+            "{title} {after}, and failed before the release too"
+        )),
+        _ if after.fails() => Some(warning!("{title} {after}")),
+        _ => None,
+    }
+}

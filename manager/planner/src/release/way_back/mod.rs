@@ -1,0 +1,63 @@
+//! Returns the stack of a failed release to the last working one.
+
+mod data;
+
+pub use data::{Comparison, awaits_starts, comparisons};
+
+use crate::admit::{Caller, admit};
+use crate::refusal::Refusal;
+use crate::sources::admission::admit_release;
+use crate::{deploy, lookup};
+use api::model::{Release, Timestamp};
+use api::state::{Op, State};
+use scheduler::releases::steps::Step;
+use scheduler::releases::{Event, record};
+use std::collections::BTreeSet;
+
+/// Returns the transaction that gives the services their earlier configurations, or else the one that stores why it can't.
+pub fn switch_back(
+    state: &State,
+    record_name: &str,
+    compared: &[Comparison],
+    now: Timestamp,
+    ids: impl FnMut() -> u128,
+) -> Vec<Op> {
+    let Some(failed) = super::release_at(state, record_name, &Step::Return) else {
+        return Vec::new();
+    };
+    // A further task may have started during the comparison.
+    if awaits_starts(state, failed, now) {
+        return Vec::new();
+    }
+    admitted(state, failed, compared, now, ids)
+        .unwrap_or_else(|refusal| record(state, failed, Event::WayBackRefused(refusal.text), now))
+}
+
+fn admitted(
+    state: &State,
+    failed: &Release,
+    compared: &[Comparison],
+    now: Timestamp,
+    ids: impl FnMut() -> u128,
+) -> Result<Vec<Op>, Refusal> {
+    let target = target(state, failed)?;
+    admit_release(
+        state,
+        &target.stack,
+        target.number,
+        &target.services,
+        &BTreeSet::new(),
+    )?;
+    let stays = data::staying(state, failed, target, compared)?;
+    let mut ops = deploy::way_back(state, failed, target, stays, now, ids)?;
+    admit(state, &mut ops, Caller::ADMIN, now)?;
+    Ok(ops)
+}
+
+fn target<'a>(state: &'a State, failed: &Release) -> Result<&'a Release, Refusal> {
+    lookup::release(
+        state,
+        &failed.stack,
+        failed.way_back.as_ref().map_or(0, |back| back.to),
+    )
+}

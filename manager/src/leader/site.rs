@@ -1,0 +1,84 @@
+//! Probes the site of a stack, and reads the requests of its visitors.
+
+use super::Leader;
+use super::proxies::{agent, in_time};
+use api::model::{NodeId, NodeState, SiteCheck};
+use api::proto::{ProbeTaskReply, ProxyLogRequest, RouteRequest};
+use api::state::State;
+use futures_util::future::join_all;
+use planner::jobs::route_watch::REQUESTS_MAX;
+use planner::proxies::serving_nodes;
+use planner::site::{self, Measurement, Probe};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Time that a node gets for its reply, beyond the timeout of the probe.
+const REPLY_MS: u64 = 3_000;
+/// Largest number of probes at a time.
+const PROBES_MAX: usize = 32;
+
+/// Returns the answers of a stack before a change.
+pub(crate) async fn measure_before(leader: &Leader, stack: &str) -> Measurement {
+    let state = leader.local.handle.read(State::clone);
+    measure(leader, &state, stack, &[]).await
+}
+
+/// Sends one round of probes. `known` has the answers before the release.
+pub(crate) async fn measure(
+    leader: &Leader,
+    state: &State,
+    stack: &str,
+    known: &[SiteCheck],
+) -> Measurement {
+    let mut probes = site::probes(state, stack, known);
+    for batch in probes.chunks_mut(PROBES_MAX) {
+        let replies = join_all(batch.iter().map(|probe| send(leader, state, probe))).await;
+        for (probe, reply) in batch.iter_mut().zip(replies) {
+            probe.reply = reply;
+        }
+    }
+    Measurement::of(probes)
+}
+
+async fn send(leader: &Leader, state: &State, probe: &Probe<'_>) -> Option<ProbeTaskReply> {
+    let mut agent = agent(leader, state.nodes().get(&probe.node)?);
+    let bound = Duration::from_millis(probe.request.timeout_ms + REPLY_MS);
+    let reply = tokio::time::timeout(bound, agent.probe_task(probe.request.clone())).await;
+    Some(reply.ok()?.ok()?.into_inner())
+}
+
+/// Follows the requests to one service in the logs of all proxies.
+#[derive(Default)]
+pub(crate) struct RequestLog {
+    positions: BTreeMap<NodeId, u64>,
+}
+
+impl RequestLog {
+    /// Returns the latest requests since the last call.
+    pub(crate) async fn read(
+        &mut self,
+        leader: &Leader,
+        state: &State,
+        service: &str,
+    ) -> Vec<RouteRequest> {
+        let mut nodes = serving_nodes(state);
+        nodes.retain(|node| node.status.state == NodeState::Ready);
+        let logs = join_all(nodes.iter().map(|node| {
+            let request = ProxyLogRequest {
+                target: service.to_owned(),
+                after: self.positions.get(&node.id).copied(),
+                tail: Some(REQUESTS_MAX as u32),
+                filter: None,
+            };
+            async move { in_time(agent(leader, node).read_proxy_log(request)).await }
+        }));
+        let mut requests = Vec::new();
+        for (node, log) in nodes.iter().zip(logs.await) {
+            if let Ok(log) = log {
+                self.positions.insert(node.id, log.position);
+                requests.extend(log.requests);
+            }
+        }
+        requests
+    }
+}

@@ -1,0 +1,93 @@
+//! The leader's probes of the site, and its comparison of volumes.
+
+use super::file::{CHAIN, STACK, WEB};
+use super::history::Flaw;
+use super::world::World;
+use crate::edits::cluster::is_up;
+use api::model::{AnswerKind, Release, SiteAnswer};
+use api::proto::ProbeTaskReply;
+use api::state::Op;
+use planner::release::{watch, way_back};
+use planner::site::{Measurement, Probe, probes};
+
+/// Pause between two looks at a watched release.
+const TICK_MS: u64 = 500;
+const MEMBER_PORT: u16 = 5432;
+
+impl World {
+    pub fn measure(&self) -> Measurement {
+        let mut all = probes(&self.cluster.state, STACK, &[]);
+        for probe in all
+            .iter_mut()
+            .filter(|probe| is_up(&self.cluster.state, probe.node))
+        {
+            probe.reply = self.reply(probe);
+        }
+        Measurement::of(all)
+    }
+
+    fn reply(&self, probe: &Probe<'_>) -> Option<ProbeTaskReply> {
+        let task = api::convert::task_id(&probe.request.task).ok()?;
+        let container = self.containers.get(&task)?;
+        let file = self.files[&container.version];
+        let mut reply = ProbeTaskReply::default();
+        if let Some(route) = probe.route {
+            let works = file.flaw != Some(Flaw::Errors)
+                && self.is_readable(&file)
+                && file.needs(WEB).all(|name| self.listens(name));
+            let answer = if self.accepts(task, route.port) {
+                SiteAnswer::with_status(if works { 200 } else { 500 })
+            } else {
+                AnswerKind::Closed.into()
+            };
+            reply.answer = Some((&answer).into());
+        } else if container.listens() {
+            let port = if CHAIN.contains(&container.service.as_str()) {
+                MEMBER_PORT
+            } else {
+                file.port
+            };
+            reply.open_ports.push(port.into());
+        }
+        Some(reply)
+    }
+
+    /// Follows `jobs::site_watch`. Returns the transaction with the result, once there is one.
+    pub fn watch_site(
+        &mut self,
+        job: &watch::Job,
+        watcher: &mut watch::Watcher,
+    ) -> Option<Vec<Op>> {
+        let now = self.now();
+        self.is_due(now.plus_ms(TICK_MS));
+        let state = &self.cluster.state;
+        let release = job.release(state)?;
+        if !watcher.is_probe_due(state, release, now) {
+            return None;
+        }
+        let result = watcher.note_probes(state, release, &self.measure(), now)?;
+        Some(job.complete(state, result, now))
+    }
+
+    /// Follows `jobs::way_back`.
+    pub fn switch_back(&mut self, failed: &Release) -> Vec<Op> {
+        let cluster = &mut self.cluster;
+        let mut compared = way_back::comparisons(&cluster.state, failed);
+        for comparison in &mut compared {
+            if self
+                .containers
+                .get(&comparison.task)
+                .is_some_and(|container| !container.has_written)
+            {
+                comparison.unchanged_paths = vec!["/rows".into(), "/uploads".into()];
+            }
+        }
+        way_back::switch_back(
+            &cluster.state,
+            &failed.record_name(),
+            &compared,
+            cluster.now,
+            || cluster.random.id(),
+        )
+    }
+}

@@ -75,7 +75,7 @@ services:
         let is_slow = ["unused", "visited", "writer"]
             .map(|name| said.contains(&format!("s_{name} is slow to stop")));
         ensure!(
-            is_slow == [false, true, true] && said.contains("The new version is live."),
+            is_slow == [false, true, true] && said.contains("The new tasks are running."),
             "{said}"
         );
         Ok(())

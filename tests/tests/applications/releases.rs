@@ -1,4 +1,4 @@
-//! Bad releases keep no site down, and one command goes back.
+//! With `failure_action: pause`, bad releases keep no site down, and one command goes back.
 
 use anyhow::{Result, ensure};
 use cluster_tests::shell::{LIMIT, Shell, contains, in_lab};
@@ -15,7 +15,7 @@ services:
     {web}
     secrets: [key]
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
-    deploy: {{update_config: {{monitor: 4s}}, rollback_config: {{monitor: 100ms}}}}
+    deploy: {{update_config: {{monitor: 4s, failure_action: pause}}, rollback_config: {{monitor: 100ms}}}}
   migrate: {{<<: *app, command: [sh, -c, 'echo $$V >>/log/runs; {migration}'], volumes: ['/srv/log:/log']}}
   report: {{<<: *app, deploy: {{x-schedule: '@yearly'}}}}
 secrets: {{key: {{file: key}}}}"
@@ -120,7 +120,7 @@ services:
     command: [sh, -c, '{command}']
     volumes: ['data:/data']
     secrets: [key]
-    deploy: {{update_config: {{monitor: {monitor}}}, rollback_config: {{monitor: 1ms}}}}
+    deploy: {{update_config: {{monitor: {monitor}, failure_action: pause}}, rollback_config: {{monitor: 1ms}}}}
 volumes: {{data: {{}}}}
 secrets: {{key: {{file: key}}}}"
             )

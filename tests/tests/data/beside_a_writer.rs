@@ -1,10 +1,10 @@
-//! A failed release returns unless it has written to its volume, whatever an unchanged service writes there.
+//! With `failure_action: pause`, a failed task returns unless it has written to its volume, whatever an unchanged service writes there.
 
 use cluster_tests::shell::in_lab;
 
 fn stack(command: &str) -> String {
     format!(
-        "x-app: &app {{<<: *idle, volumes: ['data:/data'], deploy: {{update_config: {{monitor: 3s}}}}}}
+        "x-app: &app {{<<: *idle, volumes: ['data:/data'], deploy: {{update_config: {{monitor: 3s, failure_action: pause}}}}}}
 services:
   web: {{<<: *app, command: {command}}}
   worker: {{<<: *app, command: sh -c 'while sleep 0.02; do date >>/data/log; done'}}

@@ -107,17 +107,18 @@ fn releases(one: Shell<'_>) -> Result<()> {
         &lines.join("\n"),
         &[
             "    | no class Shop",
-            "error: release 5 has failed, and http://blog.test is",
+            "error: release 5 has failed: task s_web.1 failed",
+            "Stack s is back on release 4, and http://blog.test answered",
         ],
     )?;
     let last = lines.last().context("no output")?.trim();
     ensure!(
-        commands(&lines) == [last] && last == "clusterctl stack rollback s",
+        commands(&lines) == [last] && last == "clusterctl service logs s_web",
         "{lines:#?}"
     );
     one.prints_soon(
         "c service ls --format json | jq -c 'map(.health)'",
-        r#"["healthy","healthy","fault"]"#,
+        r#"["healthy","healthy","healthy"]"#,
     )?;
     for listing in [
         "service ls",
@@ -129,7 +130,8 @@ fn releases(one: Shell<'_>) -> Result<()> {
     ] {
         screen(one, 80, &format!("clusterctl {listing}"))?;
     }
-    one.prints(last, "is back at release 4")
+    one.prints(last, "no class Shop")?;
+    one.prints("c stack rollback s", "is back at release 4")
 }
 
 #[test]

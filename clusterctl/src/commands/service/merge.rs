@@ -291,9 +291,12 @@ mod tests {
     }
 
     fn create(settings: &Settings) -> StackService {
-        compose::read(compose::example(settings, &Lists::default()))
-            .unwrap()
-            .0
+        let (service, _) = compose::read(compose::example(settings, &Lists::default())).unwrap();
+        // Only the releases of stacks read this field.
+        StackService {
+            may_go_back: false,
+            ..service
+        }
     }
 
     #[test]

@@ -22,6 +22,13 @@ impl World {
         if last != Some(version) {
             self.note(format!("{name} starts with version {version}"));
         }
+        // A service that stays for its data restarts beside the earlier versions of the others.
+        if self
+            .newest()
+            .is_some_and(|release| release.returned().is_some())
+        {
+            return Ok(());
+        }
         let switched_at = self.phases.range(ReleasePhase::Switching..).next();
         if switched_at.is_none_or(|(_, at)| task.meta.created_at < *at) {
             return Ok(());

@@ -29,7 +29,7 @@ fn with_data([node]: [Shell<'_>; 1]) -> Result<()> {
 
     node.fails(
         "V=2 START='chmod 700 /data; false' c deploy s",
-        "return to the last configuration that worked",
+        "is back on release 1",
     )?;
     node.prints_soon(state, "1 before")?;
 
@@ -68,7 +68,7 @@ const SHARED: &str = r#"
 x-store: &store
   <<: *idle
   command: sh -ec 'echo "$V on $$(cat /data/format)"; ${START:-true}; echo $V >/data/format; exec sleep 100000'
-  deploy: {update_config: {monitor: 1s}}
+  deploy: {update_config: {monitor: 1s, failure_action: pause}}
 services:
   a: {<<: *store, volumes: ['a:/data'], depends_on: {job: {condition: service_completed_successfully}}}
   b: {<<: *store, volumes: ['b:/data']}

@@ -189,7 +189,7 @@ fn a_failing_release_shows_its_reason_and_output(
 ) -> Result<()> {
     browser.until("!text('#unready')")?;
     manager.write(&format!(
-        "services: {{app: {{<<: *idle, command: [sh, -c, 'echo \"{MARKUP}\"; exit 3']}}}}"
+        "services: {{app: {{<<: *idle, command: [sh, -c, 'echo \"{MARKUP}\"; exit 3'], deploy: {{update_config: {{failure_action: pause}}}}}}}}"
     ))?;
     manager.ok("c deploy -d r")?;
     for page in ["stack?name=r", "service?name=r_app"] {

@@ -121,7 +121,11 @@ fn a_task_that_cant_run_shows_the_reason_and_leaves_nothing() {
     assert_error(
         &waited,
         1,
-        &["taken by", "port_a is down", "clusterctl service ps port_a"],
+        &[
+            "taken by",
+            "no task of port_a is ready",
+            "clusterctl service ps port_a",
+        ],
     );
     assert_eq!(waited.stderr.matches("taken by").count(), 2, "{waited:#?}");
     // The failed tasks leave no containers, and the stacks' networks are removed.

@@ -61,7 +61,10 @@ fn a_failed_release_takes_neither_a_route_nor_its_guard_from_the_old_version() {
     in_lab(1, |[node]| {
         node.deploy(&two_programs("old", "81", "port: 80"))?;
         node.write(&two_programs("new", "no-port", "port: 82"))?;
-        node.fails("c deploy s", "still up")?;
+        node.fails(
+            "c deploy s",
+            "back on release 1, and http://a.test answered 404",
+        )?;
         node.prints(STATUS, "404 Not Found")?;
 
         node.deploy(&two_programs("new", "81", "port: 81, allow: [192.0.2.1]"))?;

@@ -79,7 +79,7 @@ shown deploy -c shop.yml -c broken.yml shop && fail "the broken release was depl
 grep -q "No module named" "$work/output" || fail "the deploy doesn't show why the task has crashed"
 bold "\$ curl https://shop.test/"
 page || fail "the page doesn't answer"
-ctl stack rollback shop >"$work/output" 2>&1 || fail "$(cat "$work/output")"
+grep -q "back on release 1" "$work/output" || fail "the stack has not returned by itself"
 
 # redis has its volume on one node, and would wait for it.
 lost=$(hosts_of shop_web | grep -vx "$(hosts_of shop_redis)" | sort | tail -n 1)

@@ -14,3 +14,4 @@ mod sources;
 mod stacks;
 mod update_waits;
 mod updates;
+mod way_back;

@@ -154,6 +154,8 @@ impl File {
         let read = compose::read(input).map(|(mut spec, _)| {
             for service in spec.services.values_mut() {
                 pin(&mut service.spec.template.container);
+                // These histories keep their half-done releases, as with `failure_action: pause`. Those of `releases` return.
+                service.may_go_back = false;
             }
             spec
         });

@@ -14,8 +14,6 @@ use std::collections::BTreeSet;
 pub const SHORT_TIMEOUT_MS: u64 = 5_000;
 /// Longest wait for a page that worked before the release.
 pub const LONG_TIMEOUT_MS: u64 = 15_000;
-/// First port that Linux chooses by itself. A program gets another one at each start.
-const FIRST_RANDOM_PORT: u32 = 32_768;
 /// Largest number of ports that a release stores in one list.
 const PORTS_MAX: usize = 32;
 
@@ -187,8 +185,8 @@ impl Measurement {
         }
         self.ports.push(ServicePorts {
             service: spec.name.clone(),
-            open: fixed_ports(&reply.open_ports),
-            loopback: fixed_ports(&reply.loopback_ports),
+            open: first_ports(&reply.open_ports),
+            loopback: first_ports(&reply.loopback_ports),
         });
     }
 
@@ -200,11 +198,6 @@ impl Measurement {
     }
 }
 
-fn fixed_ports(ports: &[u32]) -> BTreeSet<u32> {
-    ports
-        .iter()
-        .copied()
-        .filter(|port| *port < FIRST_RANDOM_PORT)
-        .take(PORTS_MAX)
-        .collect()
+fn first_ports(ports: &[u32]) -> BTreeSet<u32> {
+    ports.iter().copied().take(PORTS_MAX).collect()
 }

@@ -37,6 +37,8 @@ fn errors_behind_a_web_server_return_all_services() {
         node.prints_soon(CURL, "v1")?;
 
         write_shop(node, 2, [500, 200])?;
+        // A new host name excuses nothing.
+        node.ok("sed -i s/shop.test/new.test/ compose.yml")?;
         let back = "s is back on release 1, and http://shop.test answered 200";
         contains(
             &failed_deploy(node)?,
@@ -96,7 +98,7 @@ fn only_a_ready_made_image_that_has_changed_its_files_stays() {
             node.prints("c exec s_web env", "V=1")?;
             node.prints("c exec s_db env", &format!("V={version}"))?;
         }
-        node.ok("c stack rollback s")?;
+        node.prints("c stack rollback s", "s_db goes back too, although")?;
         node.prints("c exec s_db env", "V=1")
     });
 }

@@ -78,6 +78,9 @@ pub fn rollback(
         let note = format!("release {} failed: {}", release.number, release.reason);
         plan.reply.add_remark(note);
     }
+    if !request.with_data {
+        plan.reply.add_remarks(overridden_stays(state, release));
+    }
     if state.services_of_stack(name).next().is_none() {
         plan.reply
             .add_remarks(missing_volumes(state, release, &data));
@@ -123,6 +126,25 @@ pub fn rollback(
     changes.extend(data_changes(&data, &plan.reply.kept_data));
     plan.reply.changes = changes;
     Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
+}
+
+/// Warns about each service that the cluster has not returned by itself, because of its data.
+fn overridden_stays(state: &State, target: &Release) -> Vec<Message> {
+    let last = state
+        .applied_releases(&target.stack)
+        .next()
+        .filter(|last| last.number != target.number);
+    let stays = last
+        .and_then(Release::returned)
+        .into_iter()
+        .flat_map(|back| &back.stays);
+    let warnings = stays.map(|staying| {
+        warning!(
+            "service {} goes back too, although release {} may be unable to use the files that it has written at {}",
+            staying.service, target.number, staying.path
+        )
+    });
+    warnings.collect()
 }
 
 /// Warns about each volume that has gone since its stack was removed, and that the rollback doesn't restore.

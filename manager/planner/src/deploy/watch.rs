@@ -2,7 +2,7 @@
 
 use crate::site::{self, Measurement};
 use api::model::{
-    LEVEL_0_6, Release, ReleaseResult, ReleaseWatch, StackSpec, Timestamp, WayBackStep,
+    LEVEL_0_6, Release, ReleaseResult, ReleaseWatch, SiteCheck, StackSpec, Timestamp, WayBackStep,
 };
 use api::state::State;
 use scheduler::releases::verdict::{broken_services, changed_services};
@@ -30,8 +30,9 @@ pub(super) fn add_site(before: &State, release: &mut Release, measured: &Measure
         .map(|last| &last.watch);
 
     let watch = &mut release.watch;
-    for mut check in release.services.iter().flat_map(site::checks_of) {
-        check.before = measured.answer(&check);
+    let checks: Vec<SiteCheck> = release.services.iter().flat_map(site::checks_of).collect();
+    for mut check in checks.iter().cloned() {
+        check.before = measured.answer(former_address(&check, &checks, measured).unwrap_or(&check));
         let mut earlier = unfinished.iter().flat_map(|watch| &watch.checks);
         if let Some(earlier) =
             earlier.find(|earlier| earlier.is_at(&check) && earlier.before.works())
@@ -49,6 +50,26 @@ pub(super) fn add_site(before: &State, release: &mut Release, measured: &Measure
     watch.listened.sort_by(|a, b| a.service.cmp(&b.service));
     watch.listened.dedup_by(|a, b| a.service == b.service);
     watch.awaits_site = !watch.checks.is_empty();
+}
+
+/// Returns the route that a new one replaces, if the release only gives it another host name or scheme.
+fn former_address<'a>(
+    check: &SiteCheck,
+    all: &[SiteCheck],
+    measured: &'a Measurement,
+) -> Option<&'a SiteCheck> {
+    if check.url.is_empty() || measured.checks.iter().any(|old| old.is_at(check)) {
+        return None;
+    }
+    let mut dropped = measured
+        .checks
+        .iter()
+        .filter(|old| !old.url.is_empty() && !all.iter().any(|new| new.is_at(old)));
+    dropped.find(|old| old.service == check.service && path_of(&old.url) == path_of(&check.url))
+}
+
+fn path_of(url: &str) -> Option<&str> {
+    url.splitn(4, '/').nth(3)
 }
 
 /// Returns true if a release that has not worked may be the reason why the site fails now.

@@ -41,12 +41,39 @@ pub fn way_back(
             remaining.push(spec.clone());
         }
     }
+    let restarted = clients_of_removed(state, &returning);
     plan.removals(&as_file(state, failed, remaining), false);
-    plan.restore_services(state, &as_file(state, failed, returning), &[], &mut new_id);
+    plan.restore_services(
+        state,
+        &as_file(state, failed, returning),
+        &restarted,
+        &mut new_id,
+    );
 
     let mut ops = plan.result()?.ops;
     ops.extend(record(state, failed, Event::SwitchedBack(stays), at));
     Ok(ops)
+}
+
+/// Returns the services that may use one that the failed release has removed. It returns with another address, and nginx
+/// resolves names only at its start.
+fn clients_of_removed(state: &State, returning: &[ServiceSpec]) -> Vec<String> {
+    let removed: Vec<&String> = returning
+        .iter()
+        .filter(|spec| !spec.job && state.service_by_name(&spec.name).is_none())
+        .map(|spec| &spec.name)
+        .collect();
+    if removed.is_empty() {
+        return Vec::new();
+    }
+    let clients = returning.iter().filter(|spec| {
+        !spec.routes.is_empty()
+            || spec
+                .depends_on
+                .iter()
+                .any(|on| removed.contains(&&on.service))
+    });
+    clients.map(|spec| spec.name.clone()).collect()
 }
 
 /// Returns true if a route of these services has the named one as its `forward_auth`.

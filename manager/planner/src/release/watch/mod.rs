@@ -179,18 +179,17 @@ impl Watcher {
             listening,
             Listening::AsBefore | Listening::OnLoopback { .. }
         );
-        self.visitors
-            .set_counting(is_calm && is_started && !restarts_database, now);
+        self.visitors.set_counting(is_calm && is_started, now);
 
         let is_over =
             self.readiness == Readiness::Settled && !awaits_node && (!is_unwell || is_overdue);
-        if let Some(back) = &release.way_back {
+        if release.way_back.is_some() {
             let problem = services::problem(state, release, now);
-            let can_recover = problem.is_empty() && back.stays.is_empty();
-            return (is_over || !can_recover).then_some(Event::Returned { checks, problem });
+            return (is_over || !problem.is_empty()).then_some(Event::Returned { checks, problem });
         }
         match regressed {
             Some(check) if is_overdue => Some(failure(release, check, &listening)),
+            _ if self.visitors.is_suspicious(now) => None,
             _ => is_over.then_some(Event::SiteTried(checks)),
         }
     }

@@ -7,6 +7,10 @@ use api::model::{
 };
 use api::state::State;
 use scheduler::releases::{progress, verdict};
+use std::collections::BTreeSet;
+
+/// First port that Linux chooses by itself.
+const FIRST_RANDOM_PORT: u32 = 32_768;
 
 /// Progress of the services that a site needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,14 +155,25 @@ pub(super) fn listening(state: &State, release: &Release, measured: &Measurement
     each.max().unwrap_or(Listening::AsBefore)
 }
 
+/// Returns the ports that are gone. A program may get other high ports at each start, so as many new ones replace those.
+fn missing_ports(before: &BTreeSet<u32>, after: &BTreeSet<u32>) -> BTreeSet<u32> {
+    let mut missing = before - after;
+    if after.range(FIRST_RANDOM_PORT..).count() >= before.range(FIRST_RANDOM_PORT..).count() {
+        missing.retain(|port| *port < FIRST_RANDOM_PORT);
+    }
+    missing
+}
+
 fn compare_ports(before: &ServicePorts, after: &ServicePorts) -> Listening {
-    let missing = &before.open - &after.open;
+    let missing = missing_ports(&before.open, &after.open);
     if let Some(port) = missing.intersection(&after.loopback).next() {
         Listening::OnLoopback {
             service: after.service.clone(),
             port: *port,
         }
-    } else if missing.is_empty() && before.loopback.is_subset(&(&after.loopback | &after.open)) {
+    } else if missing.is_empty()
+        && missing_ports(&before.loopback, &(&after.loopback | &after.open)).is_empty()
+    {
         Listening::AsBefore
     } else if !missing.is_empty() && after.open.is_empty() {
         Listening::NotYet

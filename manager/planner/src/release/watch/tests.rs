@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{service, state_of};
 use api::model::{AnswerKind, ServicePorts, SiteAnswer};
 
-/// Ports of the changed service. Before the release, it has only port 9000.
+/// Ports of the changed service. Before the release, it has only gRPC's usual port.
 #[derive(Clone, Copy)]
 enum Ports {
     Same,
@@ -19,9 +19,9 @@ fn ports(kind: Ports) -> Vec<ServicePorts> {
         ..ServicePorts::default()
     };
     match kind {
-        Ports::Same => ports.open = [9000].into(),
+        Ports::Same => ports.open = [50051].into(),
         Ports::None => {}
-        Ports::Loopback => ports.loopback = [9000].into(),
+        Ports::Loopback => ports.loopback = [50051].into(),
         Ports::Other => ports.open = [9100].into(),
     }
     vec![ports]

@@ -4,6 +4,7 @@ mod findings;
 mod screen;
 mod services;
 mod starts;
+mod traces;
 
 pub use services::{Goal, Wait};
 
@@ -15,8 +16,7 @@ use crate::follow;
 use crate::output::{few, plural};
 use anyhow::{Result, bail};
 use api::message;
-use api::model::Command;
-use api::model::Cure;
+use api::model::{Command, Cure};
 use api::proto::{ListStacksRequest, ListTasksRequest};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

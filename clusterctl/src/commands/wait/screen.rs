@@ -1,6 +1,7 @@
 //! Shows the progress that the leader reports for some services.
 
 use super::starts::{OUTPUT_MARK, Start, last_output};
+use super::traces;
 use crate::client::Client;
 use crate::commands::rows::ServiceRow;
 use crate::output::few;
@@ -15,8 +16,6 @@ use std::collections::BTreeSet;
 
 /// Largest number of services that are shown one by one.
 const SHOWN_MAX: usize = 8;
-/// Number of lines that are shown of a failed task's output.
-const LOG_LINES: u64 = 10;
 /// Largest number of starting tasks that are shown with their output.
 const STARTS_MAX: usize = 4;
 /// Time after which the reason of a wait for a route is shown. Most programs listen sooner.
@@ -249,7 +248,7 @@ impl<'a> Screen<'a> {
 
     /// Prints the end of a task's output, unless an earlier attempt has ended with the same line.
     async fn print_output(&mut self, task: TaskId, name: &str) {
-        let lines = last_output(self.client, task, LOG_LINES).await;
+        let lines = traces::shorten(&last_output(self.client, task, traces::LINES_READ).await);
         // Times, process ids and the numbers of replicas differ between attempts.
         let key = lines
             .last()

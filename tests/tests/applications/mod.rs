@@ -3,6 +3,7 @@
 mod availability;
 mod causes;
 mod compose_files;
+mod examples;
 mod members;
 mod one_off;
 mod outage;

@@ -140,11 +140,14 @@ impl LogReader {
 fn open_all(path: &Path) -> Result<Vec<LogFile>> {
     let list = || -> Result<Vec<LogFile>> {
         let mut files: Vec<LogFile> = LogFile::open(path)?.into_iter().collect();
+        // During a rotation, one number has no file.
+        let mut has_gap = false;
         for number in 1..LOG_FILES_MAX {
-            let Some(file) = LogFile::open(&numbered(path, number))? else {
-                break;
-            };
-            files.push(file);
+            match LogFile::open(&numbered(path, number))? {
+                Some(file) => files.push(file),
+                None if has_gap => break,
+                None => has_gap = true,
+            }
         }
         files.reverse();
         Ok(files)
@@ -166,4 +169,18 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{number}"));
     name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unfinished_rotation_hides_no_older_file() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["log", "log.1", "log.3", "log.4"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+        }
+        assert_eq!(open_all(&dir.path().join("log")).unwrap().len(), 4);
+    }
 }

@@ -37,6 +37,8 @@ pub enum Edit {
     UpdateByHand,
     /// Backs up and deploys while a `service run` has the ledger's volume.
     OpenCommand,
+    /// Deploys a good web service together with a crashing ledger. Both return without a further command.
+    HalfBadRelease,
 }
 
 impl Edit {
@@ -53,6 +55,7 @@ impl Edit {
                 Self::RenameWeb(Release::Good),
                 Self::RenameWeb(Release::Crashing),
                 Self::RenameQueue,
+                Self::HalfBadRelease,
             ],
             vec![Self::ShareLedger, Self::UpdateByHand, Self::OpenCommand],
         ]
@@ -69,6 +72,7 @@ impl Edit {
             Self::ShareLedger => "share-ledger".into(),
             Self::UpdateByHand => "update-by-hand".into(),
             Self::OpenCommand => "open-command".into(),
+            Self::HalfBadRelease => "half-bad-release".into(),
         }
     }
 }
@@ -101,6 +105,7 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
             )
         }
         Edit::OpenCommand => open_command(cluster),
+        Edit::HalfBadRelease => half_bad_release(cluster),
     }
 }
 
@@ -177,6 +182,23 @@ fn rename_web(cluster: &mut Cluster<'_>, release: Release) -> Result<()> {
             "{count} requests have failed during the rename of {WEB}"
         )),
     }
+}
+
+fn half_bad_release(cluster: &mut Cluster<'_>) -> Result<()> {
+    deploy_usual(cluster)?;
+    let working = cluster.releases.to_string();
+    let line = stack::next_release(cluster, Release::CrashingStore)?;
+    if cluster.attempt(&line)?.success() {
+        return Check::Edits.fail("a release with a crashing ledger has succeeded".into());
+    }
+    expect_file(cluster, WEB, "/www/index.html", &working)?;
+    if !serving::check(cluster)? {
+        return Check::Serving.fail("a service is down after the stack has returned".into());
+    }
+
+    // Pipelines roll back after each failed deploy. That must not go further back.
+    cluster.insist(ROLLBACK)?;
+    expect_file(cluster, WEB, "/www/index.html", &working)
 }
 
 fn rename_queue(cluster: &mut Cluster<'_>) -> Result<()> {

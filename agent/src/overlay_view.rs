@@ -74,6 +74,7 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
                     names: service.names.clone(),
                     stack: service.stack.clone(),
                     vip: service.vip.map(Ipv4Addr::from),
+                    is_being_replaced: service.is_being_replaced,
                 };
                 network.services.insert(id, made);
             }

@@ -198,4 +198,7 @@ pub struct Service {
     pub stack: Option<String>,
     /// Virtual address. `None` means DNS round robin: names resolve to the tasks' addresses.
     pub vip: Option<Ipv4Addr>,
+    /// An update replaces its tasks. TCP connections to `vip` wait instead of being refused.
+    #[serde(skip)]
+    pub is_being_replaced: bool,
 }

@@ -38,8 +38,15 @@ impl Work for Job {
             };
             let mut measured = None;
             if watcher.is_probe_due(&state, release, rpc::now()) {
-                measured =
-                    Some(measure(leader, &state, &release.stack, &release.watch.checks).await);
+                measured = Some(
+                    measure(
+                        leader,
+                        &state,
+                        &release.stack,
+                        watcher.patient_checks(release),
+                    )
+                    .await,
+                );
             }
             // The requests come first, because the probes decide only whether later ones count.
             let is_deploying = release.result == ReleaseResult::Deploying;

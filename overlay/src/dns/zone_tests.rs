@@ -11,6 +11,7 @@ fn service(names: &[&str], stack: &str, vip: Option<u8>) -> Service {
         names: names.iter().map(ToString::to_string).collect(),
         stack: Some(stack.into()),
         vip: vip.map(ip),
+        is_being_replaced: false,
     }
 }
 

@@ -74,6 +74,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                     names: vec!["web".into()],
                     stack: None,
                     vip: (n == 0).then(|| Ipv4Addr::new(10, 0, n, 100)),
+                    is_being_replaced: false,
                 },
             )]
             .into(),

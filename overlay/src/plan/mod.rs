@@ -53,4 +53,4 @@ pub use state::{
 };
 pub use successor::successor;
 pub use validate::{validate_network, validate_task};
-pub use vips::{VipChange, VipTable, vip_change, vip_table};
+pub use vips::{Vip, VipChange, VipTable, vip_change, vip_table};

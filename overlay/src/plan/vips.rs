@@ -11,8 +11,26 @@ use std::{
     sync::Arc,
 };
 
-/// Addresses of the endpoints behind each VIP, sorted. A VIP without endpoints refuses connections.
-pub type VipTable = BTreeMap<IpAddr, Vec<IpAddr>>;
+/// The VIPs of a namespace.
+pub type VipTable = BTreeMap<IpAddr, Vip>;
+
+/// Behaviour of one VIP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Vip {
+    /// Addresses of its endpoints, sorted. A VIP without endpoints refuses connections.
+    pub endpoints: Vec<IpAddr>,
+    /// A TCP connection that would be refused waits instead.
+    pub waits: bool,
+}
+
+impl Vip {
+    fn leading_to(endpoint: impl Into<IpAddr>) -> Self {
+        Self {
+            endpoints: vec![endpoint.into()],
+            waits: false,
+        }
+    }
+}
 
 /// Change of a namespace's VIPs, made in one transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +43,8 @@ pub struct VipChange {
     pub endpoints: BTreeMap<IpAddr, EndpointChange>,
     /// VIPs to delete.
     pub del: BTreeSet<IpAddr>,
+    /// All VIPs whose connections wait; absent if they are the same as before.
+    pub waiting: Option<BTreeSet<IpAddr>>,
     /// True if the namespace has virtual addresses of IPv6 too.
     pub ipv6: bool,
     /// True if an endpoint gets no more packets. UDP flows that lead to it have to move.
@@ -41,17 +61,17 @@ impl VipChange {
     /// Returns true if the change only adds endpoints to addresses that have some. No connection fails without it.
     #[must_use]
     pub fn only_spreads_load(&self) -> bool {
-        let had_endpoints = |(vip, all): (&IpAddr, &Vec<IpAddr>)| {
-            (self.endpoints.get(vip)).is_some_and(|it| it.added.len() < all.len())
+        let had_endpoints = |(vip, all): (&IpAddr, &Vip)| {
+            (self.endpoints.get(vip)).is_some_and(|it| it.added.len() < all.endpoints.len())
         };
-        !self.withdraws && self.set.iter().all(had_endpoints)
+        !self.withdraws && self.waiting.is_none() && self.set.iter().all(had_endpoints)
     }
 
     /// Returns true if a UDP flow doesn't lead where the VIP leads now.
     #[must_use]
     pub fn is_stale(&self, flow: Flow) -> bool {
         match self.set.get(&flow.to.ip()) {
-            Some(backends) => backends.binary_search(&flow.reaches.ip()).is_err(),
+            Some(vip) => vip.endpoints.binary_search(&flow.reaches.ip()).is_err(),
             None => self.del.contains(&flow.to.ip()),
         }
     }
@@ -91,11 +111,11 @@ pub(super) fn own_table(
             continue;
         };
         let table = Arc::make_mut(&mut table);
-        table.insert(vip.into(), vec![own.addr.into()]);
+        table.insert(vip.into(), Vip::leading_to(own.addr));
         if let Some(subnet) = params.ipv6_subnet(network) {
             table.insert(
                 ipv6_of(subnet, vip).into(),
-                vec![ipv6_of(subnet, own.addr).into()],
+                Vip::leading_to(ipv6_of(subnet, own.addr)),
             );
         }
     }
@@ -109,11 +129,16 @@ pub(super) fn add_network(table: &mut VipTable, network: &Network, subnet6: Opti
         let mut addrs = backends.remove(id).unwrap_or_default();
         addrs.sort_unstable();
         addrs.dedup();
+        let waits = service.is_being_replaced;
         if let Some(subnet) = subnet6 {
-            let addrs = addrs.iter().map(|addr| ipv6_of(subnet, *addr).into());
-            table.insert(ipv6_of(subnet, vip).into(), addrs.collect());
+            let endpoints = addrs
+                .iter()
+                .map(|addr| ipv6_of(subnet, *addr).into())
+                .collect();
+            table.insert(ipv6_of(subnet, vip).into(), Vip { endpoints, waits });
         }
-        table.insert(vip.into(), addrs.into_iter().map(IpAddr::V4).collect());
+        let endpoints = addrs.into_iter().map(IpAddr::V4).collect();
+        table.insert(vip.into(), Vip { endpoints, waits });
     }
 }
 
@@ -126,13 +151,16 @@ pub fn vip_change(desired: &VipTable, actual: Option<&VipTable>, ipv6: bool) -> 
         ipv6,
         ..VipChange::default()
     };
-    for (vip, backends) in desired {
+    for (vip, wanted) in desired {
         let before = actual.and_then(|actual| actual.get(vip));
-        if before != Some(backends) {
-            let endpoints = EndpointChange::between(before.map_or(&[], Vec::as_slice), backends);
+        if before != Some(wanted) {
+            let endpoints = EndpointChange::between(
+                before.map_or(&[], |old| old.endpoints.as_slice()),
+                &wanted.endpoints,
+            );
             change.withdraws |= !endpoints.removed.is_empty();
             change.endpoints.insert(*vip, endpoints);
-            change.set.insert(*vip, backends.clone());
+            change.set.insert(*vip, wanted.clone());
         }
     }
     let known = actual.into_iter().flat_map(VipTable::keys);
@@ -140,7 +168,19 @@ pub fn vip_change(desired: &VipTable, actual: Option<&VipTable>, ipv6: bool) -> 
         .del
         .extend(known.filter(|vip| !desired.contains_key(vip)));
     change.withdraws |= change.reset || !change.del.is_empty();
+    let waiting = waiting_vips(desired);
+    if waiting != actual.map(waiting_vips).unwrap_or_default() {
+        change.waiting = Some(waiting);
+    }
     (!change.is_empty()).then_some(change)
+}
+
+fn waiting_vips(table: &VipTable) -> BTreeSet<IpAddr> {
+    table
+        .iter()
+        .filter(|(_, vip)| vip.waits)
+        .map(|(addr, _)| *addr)
+        .collect()
 }
 
 /// Results of [`vip_change`]. The tasks of a network share their tables, so one comparison serves them all.
@@ -178,7 +218,15 @@ mod tests {
     fn only_further_endpoints_of_a_working_address_can_wait() {
         let table = |vips: &[&[u8]]| {
             let addr = |last: &u8| IpAddr::from([10, 0, 0, *last]);
-            let entry = |it: &&[u8]| (addr(&it[0]), it[1..].iter().map(addr).collect());
+            let entry = |it: &&[u8]| {
+                (
+                    addr(&it[0]),
+                    Vip {
+                        endpoints: it[1..].iter().map(addr).collect(),
+                        waits: false,
+                    },
+                )
+            };
             VipTable::from_iter(vips.iter().map(entry))
         };
         let before = table(&[&[1, 5], &[2]]);

@@ -62,6 +62,7 @@ impl Cluster {
                 names: vec![name.into(), short.into()],
                 stack: name.rsplit_once('_').map(|(stack, _)| stack.to_owned()),
                 vip: vip.map(|vip| vip.parse().unwrap()),
+                is_being_replaced: false,
             },
         );
     }

@@ -1,6 +1,8 @@
 //! Objects that events may have changed, grouped by the nodes they concern. Pure.
 
-use api::model::{NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState};
+use api::model::{
+    NetworkId, Node, NodeId, NodeState, RecordKind, Service, ServiceId, Task, TaskId, TaskState,
+};
 use api::state::{Event, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,12 +45,8 @@ impl Batch {
                 }
             }
             Event::Service(id, old, new) => {
-                for network in old
-                    .iter()
-                    .chain(new)
-                    .flat_map(|service| networks_of(service))
-                {
-                    self.services.entry(network).or_default().insert(*id);
+                for service in old.iter().chain(new) {
+                    self.service(service);
                 }
                 // The tasks of a removed stack can be reached while their services exist.
                 if new.is_none() {
@@ -85,10 +83,23 @@ impl Batch {
                     self.endpoint(task);
                 }
             }
+            // Connections to a changed service wait until its release has a result.
+            Event::Record(key, ..) if key.kind == RecordKind::Release => {
+                let stack = key.name.split('/').next().unwrap_or_default();
+                for service in state.services_of_stack(stack) {
+                    self.service(service);
+                }
+            }
             Event::Level(..) | Event::Volume(..) | Event::Repository(..) => {}
             Event::Record(..) | Event::Actor(_) | Event::Work(_) => {}
             // A payload never changes, and is sent and removed together with its tasks.
             Event::Cluster(..) | Event::Stack(..) | Event::Template(..) | Event::Payload(..) => {}
+        }
+    }
+
+    fn service(&mut self, service: &Service) {
+        for network in networks_of(service) {
+            self.services.entry(network).or_default().insert(service.id);
         }
     }
 

@@ -251,7 +251,7 @@ impl Core {
                 let now = state
                     .services()
                     .get(service)
-                    .and_then(|service| view::service_view(service, *id));
+                    .and_then(|service| view::service_view(state, service, *id));
                 match (now, table.services.get(service)) {
                     (Some(now), was) if was != Some(&now) => {
                         changed.services.push(now.clone());

@@ -3,7 +3,7 @@
 use api::convert;
 use api::model::{
     Dependency, DependencyCondition, Network, NetworkId, Node, NodeId, NodeState, Payload,
-    PayloadId, Service, ServiceId, Task, TaskId, TaskState,
+    PayloadId, ReleaseResult, Service, ServiceId, Task, TaskId, TaskState, UpdateState,
 };
 use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
 use api::state::{Holder, State};
@@ -197,7 +197,7 @@ fn says_goodbye(state: &State, task: &Task) -> bool {
 }
 
 /// Returns the service's names on a network, if it is on it.
-pub fn service_view(service: &Service, network: NetworkId) -> Option<ServiceView> {
+pub fn service_view(state: &State, service: &Service, network: NetworkId) -> Option<ServiceView> {
     let attachment = service
         .spec
         .template
@@ -219,6 +219,32 @@ pub fn service_view(service: &Service, network: NetworkId) -> Option<ServiceView
             Some(origin) => origin.stack.clone(),
             None => service.spec.stack.clone(),
         },
+        is_being_replaced: is_being_replaced(state, service),
+    })
+}
+
+/// Returns true while an update may leave a service without a task that listens.
+fn is_being_replaced(state: &State, service: &Service) -> bool {
+    let spec = &service.spec;
+    let Some(update) = &service.update else {
+        return false;
+    };
+    if spec.job || spec.mode.replicas() == Some(0) {
+        return false;
+    }
+    if matches!(
+        update.state,
+        UpdateState::Updating | UpdateState::RollingBack
+    ) {
+        return true;
+    }
+    // A task without a health check may complete its update before it listens. Its release waits for that.
+    let release = spec
+        .stack
+        .as_deref()
+        .and_then(|stack| state.applied_releases(stack).next());
+    release.is_some_and(|release| {
+        release.result == ReleaseResult::Deploying && release.watch.changed.contains(&spec.name)
     })
 }
 
@@ -242,7 +268,7 @@ pub fn table(state: &State, id: NetworkId) -> Option<NetworkTable> {
     let services = state
         .services()
         .values()
-        .filter_map(|service| Some((service.id, service_view(service, id)?)));
+        .filter_map(|service| Some((service.id, service_view(state, service, id)?)));
     Some(NetworkTable {
         view: network_view(network),
         endpoints: endpoints.collect(),

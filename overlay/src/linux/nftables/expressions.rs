@@ -21,6 +21,27 @@ impl Attrs<'_> {
         });
     }
 
+    /// Ends the rule unless the transport header has these bytes at an offset.
+    pub fn match_transport_header(&mut self, offset: u32, value: &[u8]) {
+        self.expr("payload", |a| {
+            a.be32(1, REG);
+            a.be32(2, 2); // transport header
+            a.be32(3, offset);
+            a.be32(4, u32::try_from(value.len()).unwrap_or(u32::MAX));
+        });
+        self.compare(libc::NFT_CMP_EQ, value);
+    }
+
+    /// Drops the packet.
+    pub fn drop_packet(&mut self) {
+        self.expr("immediate", |a| {
+            a.be32(1, 0); // verdict register
+            a.nest(2, |a| {
+                a.nest(2, |a| a.be32(1, libc::NF_DROP.unsigned_abs()))
+            });
+        });
+    }
+
     /// Loads a random number below `limit`, in the host's byte order.
     pub fn load_random(&mut self, limit: u32) {
         self.expr("numgen", |a| {

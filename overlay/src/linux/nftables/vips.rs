@@ -7,6 +7,7 @@
 //!   map v-VIP { 0 : a, 1 : b, … }
 //!   chain v-VIP { dnat to numgen random mod N map @v-VIP; dnat to a }
 //!   chain v-VIP { meta l4proto tcp reject with tcp reset; reject }      # no endpoint is ready
+//!   chain wait { type filter hook input priority 200; ip saddr VIP tcp flags == rst|ack tcp sequence 0 drop }
 //! }
 //! ```
 //! A change of one endpoint replaces one chain and at most two elements, in one transaction. The map's elements switch to
@@ -14,11 +15,17 @@
 //! rule of the chain, which needs no map, covers it. Without that rule, the packet would be sent to the virtual address
 //! itself, which no host has, and its connection would fail.
 //!
+//! The chain `wait` exists only during an update. It drops the refusals of new connections: those of this table, and those of
+//! a new task that doesn't listen yet. The client's kernel then repeats its first packet, which gets an endpoint anew.
+//!
 //! A table `ip6 clusterd` does the same for networks with IPv6.
 
 use super::batch::{ACK, APPEND, Attrs, Batch, CREATE, DUMP, Kind, REG, attributes, standalone};
 use crate::plan::VipChange;
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 /// Name of the overlay's table, in tasks' namespaces and in the host's.
 pub const TABLE: &str = "clusterd";
@@ -26,6 +33,11 @@ pub const TABLE: &str = "clusterd";
 /// Message type that requests rules.
 const GET_RULE: u16 = 10 << 8 | 7;
 const VIPS: &str = "vips";
+const WAIT: &str = "wait";
+/// Offsets in the TCP header.
+const TCP_SEQUENCE: u32 = 4;
+const TCP_FLAGS: u32 = 13;
+const RST_AND_ACK: u8 = 0x14;
 /// Type numbers of the `nft` program, which make `nft list` print the table readably.
 const TYPE_MARK: u32 = 19;
 const TYPE_VERDICT: u32 = 0xffff_ff00;
@@ -50,6 +62,8 @@ struct Family {
     addr_type: u32,
     /// Length of an address in bytes.
     addr_len: u32,
+    /// Offset of the source address in a packet.
+    source: u32,
     /// Offset of the destination address in a packet.
     destination: u32,
     /// Code of ICMP's message for an unreachable port.
@@ -62,6 +76,7 @@ const IPV4: Family = Family {
     number: libc::AF_INET,
     addr_type: 7,
     addr_len: 4,
+    source: 12,
     destination: 16,
     port_unreachable: 3,
     vips_id: 1,
@@ -70,6 +85,7 @@ const IPV6: Family = Family {
     number: libc::AF_INET6,
     addr_type: 8,
     addr_len: 16,
+    source: 8,
     destination: 24,
     port_unreachable: 4,
     vips_id: 2,
@@ -106,6 +122,9 @@ pub(super) fn transaction(change: &VipChange, known: &Slots) -> (Vec<u8>, Slots)
             table(&mut batch, family, Kind::DelTable);
             table(&mut batch, family, Kind::NewTable);
             base(&mut batch, family);
+        }
+        if let Some(waiting) = &change.waiting {
+            replace_wait_chain(&mut batch, family, waiting);
         }
     }
     for vip in &change.del {
@@ -246,6 +265,42 @@ fn base(batch: &mut Batch, family: Family) {
             a.be32(4, family.vips_id);
         });
     });
+}
+
+fn replace_wait_chain(batch: &mut Batch, table_family: Family, waiting: &BTreeSet<IpAddr>) {
+    let number = table_family.number;
+    // Creating an existing chain succeeds. It ensures that the next message can empty the chain.
+    batch.message(number, Kind::NewChain, CREATE, |a| {
+        a.text(1, TABLE);
+        a.text(3, WAIT);
+        a.text(7, "filter");
+        // NF_INET_LOCAL_IN. At priority 100, NAT has made the VIP the source of the endpoint's reply.
+        a.nest(4, |a| {
+            a.be32(1, 1);
+            a.be32(2, 200);
+        });
+    });
+    batch.message(number, Kind::DelRule, 0, |a| {
+        a.text(1, TABLE);
+        a.text(2, WAIT);
+    });
+    if waiting.is_empty() {
+        batch.message(number, Kind::DelChain, 0, |a| {
+            a.text(1, TABLE);
+            a.text(3, WAIT);
+        });
+    }
+    for vip in waiting.iter().filter(|vip| family(**vip).number == number) {
+        rule(batch, table_family, WAIT, |a| {
+            a.load_header(table_family.source, table_family.addr_len);
+            a.compare(libc::NFT_CMP_EQ, &octets(vip));
+            a.match_protocol(6);
+            // A refusal has no sequence number. The reset of an open connection has one, and must arrive.
+            a.match_transport_header(TCP_FLAGS, &[RST_AND_ACK]);
+            a.match_transport_header(TCP_SEQUENCE, &[0; 4]);
+            a.drop_packet();
+        });
+    }
 }
 
 fn rule(batch: &mut Batch, family: Family, chain: &str, exprs: impl FnOnce(&mut Attrs)) {

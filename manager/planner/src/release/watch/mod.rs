@@ -104,6 +104,10 @@ impl Streak {
 #[derive(Clone, Default)]
 pub struct Watcher {
     readiness: Readiness,
+    /// Start of the round of probes that is under way.
+    asked_at: Option<Timestamp>,
+    /// The last round has found the changed services listening at addresses that others can reach.
+    are_reachable: bool,
     probed_at: Timestamp,
     pause_ms: u64,
     /// A check has regressed, or a changed service doesn't listen yet.
@@ -131,7 +135,19 @@ impl Watcher {
             self.visitors.set_counting(false, now);
             return false;
         }
+        self.asked_at = Some(now);
         has_advanced || now.since_ms(self.probed_at.or_long_ago(now)) >= self.pause_ms
+    }
+
+    /// Returns the checks whose probes may get the long timeout. There are none until the changed services listen, because a web
+    /// server in front of them would wait for all that time.
+    #[must_use]
+    pub fn patient_checks<'a>(&self, release: &'a Release) -> &'a [SiteCheck] {
+        if self.are_reachable {
+            &release.watch.checks
+        } else {
+            &[]
+        }
     }
 
     /// Notes a round of probes, and returns the result of the watch if there is one now.
@@ -162,6 +178,14 @@ impl Watcher {
             ERROR_PATIENCE_MS
         };
         let is_unwell = regressed.is_some() || (is_judged && listening == Listening::NotYet);
+        let is_on_loopback = matches!(listening, Listening::OnLoopback { .. });
+        self.are_reachable = !is_on_loopback && listening != Listening::NotYet;
+        if let Some(asked_at) = self.asked_at.take()
+            && is_on_loopback
+        {
+            // The probe has waited in vain since it was sent.
+            self.erring.note(is_erring, asked_at);
+        }
         let erring_ms = self.erring.note(is_erring, now);
         let unwell_ms = self.unwell.note(is_unwell, now);
         let is_overdue = erring_ms >= patience_ms || unwell_ms >= services::start_time_ms(release);

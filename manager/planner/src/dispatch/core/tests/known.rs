@@ -112,7 +112,7 @@ pub fn full(state: &State, node: NodeId) -> Known {
             }
         }
         for service in state.services().values() {
-            if let Some(service) = view::service_view(service, network.id) {
+            if let Some(service) = view::service_view(state, service, network.id) {
                 known
                     .services
                     .insert((id.clone(), service.service.clone()), service);

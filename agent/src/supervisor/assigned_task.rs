@@ -24,6 +24,8 @@ pub(crate) struct AssignedTask {
     pub awaited_routes: Vec<api::proto::RouteBackend>,
     /// Digests of the project files of later releases, which this task must not get.
     pub later_files: Vec<String>,
+    /// False if the service has `init: false`.
+    pub may_add_init: bool,
     /// False once the service or its stack is removed.
     pub keeps_logs: bool,
     /// Address on the link to this node, once the task is attached. Clones share it.
@@ -68,6 +70,7 @@ impl AssignedTask {
             is_on_trial: sent.is_on_trial,
             later_files: sent.later_files.clone(),
             awaited_routes: sent.awaited_routes.clone(),
+            may_add_init: sent.may_add_init,
             keeps_logs: sent.keeps_logs,
             link_addr: Default::default(),
             task,

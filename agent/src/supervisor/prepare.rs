@@ -170,6 +170,7 @@ pub(super) async fn prepare(
         Ok((launch.configure(&files, &network)?, network.held))
     });
     let ((mut shim, config), held) = configure.await.unwrap_or(Err(PrepareError::Cancelled))?;
+    shim.init |= assigned.may_add_init && container::needs_init(spec, &image.config);
     shim.labels
         .insert("service".to_owned(), assigned.task.service.to_string());
     shim.labels.insert("task".to_owned(), assigned.task.name());

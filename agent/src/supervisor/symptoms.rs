@@ -47,8 +47,11 @@ pub(super) fn slow_stop(
             return None;
         }
         sleep(SLOW_STOP).await;
+        let now = runtime.stop_signal(&id).ok()?.delivery;
         let delivery = match before.delivery {
-            Delivery::Unknown => runtime.stop_signal(&id).ok()?.delivery,
+            Delivery::Unknown => now,
+            // The handler has removed itself, and has not even closed the port. So it has only raised the signal again.
+            Delivery::Received if now == Delivery::Dropped && is_listening(before.pid).await => now,
             known => known,
         };
         let signal = before.signal;
@@ -59,4 +62,9 @@ pub(super) fn slow_stop(
             Reason::IgnoresSignal.with(format!(" {signal}, so it is killed after {grace}"))
         }))
     }
+}
+
+async fn is_listening(pid: i32) -> bool {
+    let answer = support::task::spawn_blocking(move || overlay::linux::is_listening(pid));
+    answer.await.unwrap_or(false)
 }

@@ -106,6 +106,10 @@ pub struct ContainerSpec {
     pub healthcheck: Option<HealthCheck>,
 }
 
+/// Label of a service with `init: false`, to which nodes add no init. In the task's template, it would restart the services that
+/// an earlier version has deployed with that setting.
+pub const NO_INIT_LABEL: &str = "clusterd.no-init";
+
 /// Label of a container that yields to the user's services, such as that of a clone.
 pub const BACKGROUND_LABEL: &str = "clusterd.background";
 

@@ -46,7 +46,7 @@ pub use nftables::{
     set_local_rules,
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
-pub use port_trial::{PortTrial, has_clients, listeners};
+pub use port_trial::{PortTrial, has_clients, is_listening, listeners};
 pub(crate) use port_trial::{listeners_in, try_port};
 pub use probe::{has_vxlan, probe};
 pub(crate) use proxy_sockets::{listen_tcp, proxy_netns, stop_listening};

@@ -45,7 +45,17 @@ pub(crate) fn listeners_in(netns: &Path) -> Result<BTreeSet<SocketAddr>> {
 /// Returns the addresses at which programs in this thread's network namespace accept TCP connections.
 #[must_use]
 pub fn listeners() -> BTreeSet<SocketAddr> {
-    let all = sockets("thread-self").into_iter();
+    listeners_of("thread-self")
+}
+
+/// Returns true if a program in a process's network namespace accepts TCP connections. Blocks.
+#[must_use]
+pub fn is_listening(pid: i32) -> bool {
+    !listeners_of(&pid.to_string()).is_empty()
+}
+
+fn listeners_of(process: &str) -> BTreeSet<SocketAddr> {
+    let all = sockets(process).into_iter();
     all.filter(|(addr, state)| *state == LISTEN && *addr != RESOLVER.into())
         .map(|(addr, _)| addr)
         .collect()

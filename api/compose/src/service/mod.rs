@@ -33,7 +33,8 @@ use crate::payloads::Payloads;
 use crate::volumes::Volumes;
 use crate::{Input, labels, names};
 use api::model::{
-    Dependency, Mount, NetworkMode, PayloadFile, PayloadKind, ServiceSpec, StackService,
+    Dependency, Mount, NO_INIT_LABEL, NetworkMode, PayloadFile, PayloadKind, ServiceSpec,
+    StackService,
 };
 use api::yaml::shorten;
 use depends_on::{AllTerms, Dependencies};
@@ -88,6 +89,7 @@ pub(super) fn read<'n>(
     let (mut tmpfs, mut shared): (Vec<Mount>, Vec<Mount>) = (Vec::new(), Vec::new());
     let (mut depends_on, mut terms) = (Dependencies::new(), AllTerms::new());
     let mut links = Dependencies::new();
+    let mut init = None;
     let fields = field.fields(report, "a mapping with an image");
     let readable = fields.is_some();
     let mut fields = fields.unwrap_or_default();
@@ -109,6 +111,7 @@ pub(super) fn read<'n>(
             "pull_policy" => container.pull_policy = image::pull_policy(report, key),
             "runtime" => image::check_runtime(report, key),
             "command" => container.command = command::read(report, key),
+            "init" => init = key.flag(report),
             "entrypoint" => container.entrypoint = command::read(report, key),
             "environment" => container.env = environment::read(report, key, scope.input.env),
             "labels" => container.labels = labels::read(report, key),
@@ -167,6 +170,10 @@ pub(super) fn read<'n>(
                 }
             }
         }
+    }
+    spec.template.container.init = init == Some(true);
+    if init == Some(false) {
+        spec.labels.insert(NO_INIT_LABEL.into(), "true".into());
     }
     // Nodes don't receive a service's labels, so these placeholders are replaced here.
     for entry in &mut spec.template.container.env {

@@ -44,7 +44,6 @@ pub(super) fn read(
         "working_dir" => container.working_dir = working_dir(report, key),
         "tty" => container.tty = key.flag(report).unwrap_or_default(),
         "stdin_open" => container.stdin_open = key.flag(report).unwrap_or_default(),
-        "init" => container.init = key.flag(report).unwrap_or_default(),
         "stop_signal" => container.stop_signal = signal(report, key),
         "stop_grace_period" => container.stop_grace_ms = duration::read(report, key),
         "ulimits" => container.ulimits = ulimits(report, key),

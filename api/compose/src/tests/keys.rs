@@ -73,7 +73,6 @@ fn every_key_is_listed_once_and_explained_in_the_manual() {
 #[test]
 fn settings_that_are_switched_off_or_empty_are_accepted_without_a_word() {
     let settings = [
-        "init: false",
         "read_only: false",
         "privileged: false",
         "depends_on: []",

@@ -2,8 +2,8 @@
 
 use api::convert;
 use api::model::{
-    Dependency, DependencyCondition, Network, NetworkId, Node, NodeId, NodeState, Payload,
-    PayloadId, ReleaseResult, Service, ServiceId, Task, TaskId, TaskState, UpdateState,
+    Dependency, DependencyCondition, NO_INIT_LABEL, Network, NetworkId, Node, NodeId, NodeState,
+    Payload, PayloadId, ReleaseResult, Service, ServiceId, Task, TaskId, TaskState, UpdateState,
 };
 use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
 use api::state::{Holder, State};
@@ -67,6 +67,10 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         later_files: service
             .map(|service| state.later_project_files(service, template))
             .unwrap_or_default(),
+        // Docker's clients get Docker's behaviour.
+        may_add_init: spec.is_some_and(|spec| {
+            spec.docker_form.is_none() && !spec.labels.contains_key(NO_INIT_LABEL)
+        }),
         keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
     })
 }

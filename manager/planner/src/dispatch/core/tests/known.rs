@@ -69,6 +69,8 @@ impl Known {
         for assigned in self.tasks.values_mut() {
             // These are sent with the change that ends the task.
             (assigned.stack, assigned.keeps_logs) = (None, false);
+            // This one matters only at the task's start.
+            assigned.may_add_init = false;
             let task = assigned.task.as_mut().unwrap();
             (task.status, task.meta) = (None, None);
         }

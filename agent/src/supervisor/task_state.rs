@@ -142,6 +142,8 @@ enum Phase {
 
 /// Number of failed cleanups after which the task's end is reported anyway.
 const CLEAN_FAILURES_MAX: u32 = 3;
+/// Exit code after SIGKILL.
+const KILLED: i32 = 137;
 /// Maximum delay before a start, in case a manager's clock is wrong.
 const DELAY_MAX_MS: u64 = 600_000;
 
@@ -165,6 +167,8 @@ pub struct TaskMachine {
     /// Reason for stopping a container that is unhealthy, or doesn't serve its routes.
     unhealthy: Option<Message>,
     obstacles: Obstacles,
+    /// The program has received its stop signal, and has kept working.
+    stops_slowly: bool,
 }
 
 impl TaskMachine {
@@ -190,6 +194,7 @@ impl TaskMachine {
             ready_at: None,
             unhealthy: None,
             obstacles: Obstacles::default(),
+            stops_slowly: false,
         };
         let mut actions = Vec::new();
         let out = &mut actions;
@@ -284,6 +289,7 @@ impl TaskMachine {
             (Phase::Running | Phase::Stopping, Input::Symptom(symptom))
                 if self.unhealthy.is_none() =>
             {
+                self.stops_slowly |= Reason::StopsSlowly.is_in(&symptom);
                 let message = self.obstacles.note(symptom);
                 out.push(Action::Report(
                     self.container_status(self.last_reported, message),
@@ -480,6 +486,9 @@ impl TaskMachine {
             Some(Reason::LeaseExpired | Reason::StoppedForCopy | Reason::RestartedByUser)
         );
         let (state, message) = match (self.must_stop(), exit.code) {
+            (true, KILLED) if self.stops_slowly && said.is_empty() => {
+                (TaskState::Shutdown, Reason::KilledAfterGrace.into())
+            }
             (true, _) => (TaskState::Shutdown, said),
             // An exit with 0 after the stop signal completes no work.
             (false, 0) if interrupted => (TaskState::Failed, said),

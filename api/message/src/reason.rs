@@ -36,10 +36,12 @@ pub enum Reason {
     IgnoresSignal,
     /// A task has received its stop signal, and has not ended yet.
     StopsSlowly,
+    /// A task has received its stop signal, and was killed at the end of its grace period.
+    KilledAfterGrace,
 }
 
 /// In the order of the variants, whose positions are their numbers on the wire.
-pub(crate) const TEXTS: [(Reason, &str); 15] = [
+pub(crate) const TEXTS: [(Reason, &str); 16] = [
     (
         Reason::AwaitsPaths,
         "waits for the nodes to report whether they have",
@@ -64,6 +66,10 @@ pub(crate) const TEXTS: [(Reason, &str); 15] = [
         "its program runs as process 1 and ignores",
     ),
     (Reason::StopsSlowly, "it is still running after"),
+    (
+        Reason::KilledAfterGrace,
+        "killed after its stop_grace_period",
+    ),
 ];
 
 impl Reason {

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::output::{self, Format, FormatArg, short_id};
 use crate::time::ago;
 use anyhow::Result;
-use api::model::{NodeId, NodeState, Task};
+use api::model::{NodeId, NodeState, Reason, Task};
 use api::proto::{ListNodesRequest, ListServicesRequest, ListTasksRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -253,7 +253,11 @@ fn truncate(text: String) -> String {
 pub fn error_text(task: &Task) -> String {
     use api::model::TaskState::{Complete, Running, Shutdown};
     match (task.status.state, task.status.exit_code) {
-        (Running | Complete | Shutdown, _) => String::new(),
+        (Running | Complete | Shutdown, _)
+            if !Reason::KilledAfterGrace.is_in(&task.status.message) =>
+        {
+            String::new()
+        }
         (_, Some(code)) if task.status.message.is_empty() => format!("exit code {code}"),
         _ => task.message_without_id().to_string(),
     }

@@ -17,10 +17,10 @@ pub(super) fn add(
         (progress.failed_task, progress.failed_name) = (Some(task.id), task.name());
     }
     if progress.text.is_empty() && (progress.stage > Stage::Works || progress.surplus > 0) {
-        let running = state
+        let concerned = state
             .tasks_of_service(service.id)
-            .filter(|task| !task.status.state.is_ended());
-        let symptoms = running.filter_map(|task| symptom(state, service, task));
+            .filter(|task| !task.status.state.is_ended() || is_killed_by_update(service, task));
+        let symptoms = concerned.filter_map(|task| symptom(state, service, task));
         progress.text = symptoms.max_by_key(Message::is_warning).unwrap_or_default();
     }
     // The first tasks of a service are ready before they listen, so the release has their reason.
@@ -71,6 +71,14 @@ fn failed_task<'a>(state: &'a State, service: &Service, stage: Stage) -> Option<
     }
 }
 
+fn is_killed_by_update(service: &Service, task: &Task) -> bool {
+    Reason::KilledAfterGrace.is_in(&task.status.message)
+        && service
+            .update
+            .as_ref()
+            .is_some_and(|update| task.meta.updated_at >= update.started_at)
+}
+
 fn symptom(state: &State, service: &Service, task: &Task) -> Option<Message> {
     let (name, why) = (&service.spec.name, task.status.message.clone());
     match why.reason()? {
@@ -86,6 +94,10 @@ fn symptom(state: &State, service: &Service, task: &Task) -> Option<Message> {
         Reason::IgnoresSignal | Reason::StopsSlowly => {
             Some(message!("waiting for an old task of {name}: {why}"))
         }
+        Reason::KilledAfterGrace => Some(warning!(
+            "an old task of {name} was {why}, so its work may be unfinished";
+            "to give it more time, raise stop_grace_period in the service"
+        )),
         _ => None,
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cell::Cell;
+use crate::visitors::Reads;
 
 /// A condition for a right cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +37,8 @@ pub struct Outcome {
     pub cell: Cell,
     pub(crate) failures: Vec<Failure>,
     pub(crate) deploy_time: Duration,
-    /// Absent without visitors, because the requests that measure it would be visitors.
-    pub(crate) downtime: Option<Duration>,
+    /// Absent without visitors.
+    pub(crate) reads: Option<Reads>,
 }
 
 impl Outcome {
@@ -46,7 +47,7 @@ impl Outcome {
             cell: cell.clone(),
             failures: Vec::new(),
             deploy_time: Duration::ZERO,
-            downtime: None,
+            reads: None,
         }
     }
 
@@ -81,8 +82,13 @@ impl fmt::Display for Outcome {
             self.cell,
             self.deploy_time.as_secs()
         )?;
-        if let Some(downtime) = self.downtime {
-            write!(formatter, ", down {:.1} s", downtime.as_secs_f64())?;
+        if let Some(reads) = &self.reads {
+            write!(
+                formatter,
+                ", down {:.1} s, {} requests failed",
+                reads.downtime.as_secs_f64(),
+                reads.failed
+            )?;
         }
         for failure in &self.failures {
             write!(

@@ -77,7 +77,7 @@ impl Trial {
         if outcome.cell.has_visitors {
             let visited =
                 visitors::during(self.site(), || self.release(&before, &label, outcome, log));
-            outcome.downtime = Some(visited.downtime);
+            outcome.reads = Some(visited.reads);
             self.rows.extend(visited.rows);
             visited.result?;
         } else {

@@ -15,10 +15,17 @@ const LEAD: Duration = Duration::from_secs(2);
 /// The result of an action, and the visitors' records of that time.
 pub struct Visited<T> {
     pub result: T,
-    /// Longest time in which no visitor received the home page with status 200.
-    pub downtime: Duration,
+    pub reads: Reads,
     /// Rows that the site has acknowledged.
     pub rows: Vec<u64>,
+}
+
+/// The requests for the home page.
+pub struct Reads {
+    /// Longest time in which no visitor received it with status 200.
+    pub downtime: Duration,
+    /// Number of requests with another result.
+    pub failed: usize,
 }
 
 /// Runs `action` while visitors read the home page and add rows.
@@ -34,14 +41,15 @@ pub fn during<T>(site: Site<'_>, action: impl FnOnce() -> T) -> Visited<T> {
         drop(keep_writing);
         Visited {
             result,
-            downtime: readers.join().expect("the readers don't panic"),
+            reads: readers.join().expect("the readers don't panic"),
             rows: writer.join().expect("the writer doesn't panic"),
         }
     })
 }
 
-/// Requests the home page until the channel closes, and returns the downtime. No request waits for an earlier one.
-fn read(site: Site<'_>, running: &Receiver<()>) -> Duration {
+/// Requests the home page until the channel closes. No request waits for an earlier one.
+fn read(site: Site<'_>, running: &Receiver<()>) -> Reads {
+    let mut failed = 0;
     let mut times = vec![Instant::now()];
     thread::scope(|scope| {
         let mut requests = Vec::new();
@@ -50,12 +58,18 @@ fn read(site: Site<'_>, running: &Receiver<()>) -> Duration {
         }
         times.push(Instant::now());
         for request in requests {
-            times.extend(request.join().expect("a request doesn't panic"));
+            match request.join().expect("a request doesn't panic") {
+                Some(time) => times.push(time),
+                None => failed += 1,
+            }
         }
     });
     times.sort();
     let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
-    longest.unwrap_or_default().saturating_sub(READ_INTERVAL)
+    Reads {
+        downtime: longest.unwrap_or_default().saturating_sub(READ_INTERVAL),
+        failed,
+    }
 }
 
 fn time_of_success(site: Site<'_>) -> Option<Instant> {

@@ -4,6 +4,7 @@ mod availability;
 mod causes;
 mod compose_files;
 mod examples;
+mod handover;
 mod members;
 mod one_off;
 mod outage;

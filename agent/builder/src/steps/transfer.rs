@@ -63,7 +63,10 @@ pub(super) fn copy_from(
     );
     stage.add_layer(text, &key, &|root| {
         let mut writer = Writer::new(root);
-        writer.owner = chown.as_deref().map(|text| owner(root, text)).transpose()?;
+        writer.owner = chown
+            .as_deref()
+            .map(|text| owner_or_root(stage, root, text))
+            .transpose()?;
         writer.chmod = chmod.as_deref();
         writer.cancel = stage.build.cancel.clone();
         let mut target = Target {
@@ -165,8 +168,29 @@ fn inputs(
     Ok(inputs)
 }
 
+/// Resolves `--chown`. As in BuildKit, root stands in for a user or a group that the image lacks.
+fn owner_or_root(stage: &Stage<'_, '_>, root: &Path, text: &str) -> Result<Owner> {
+    let (user, group) = text.split_once(':').unwrap_or((text, ""));
+    let (uid, own_gid) = known_or_root(stage, owner(root, user))?;
+    if group.is_empty() {
+        return Ok((uid, own_gid));
+    }
+    let (_, gid) = known_or_root(stage, owner(root, &format!(":{group}")))?;
+    Ok((uid, gid))
+}
+
+fn known_or_root(stage: &Stage<'_, '_>, resolved: Result<Owner, images::Error>) -> Result<Owner> {
+    if let Err(images::Error::NoSuchAccount { kind, name, .. }) = &resolved {
+        stage.step.note(&format!(
+            "The image has no {kind} {name}, so root takes its place"
+        ));
+        return Ok((0, 0));
+    }
+    Ok(resolved?)
+}
+
 /// Resolves `user[:group]`. A number without a group is also the group's number, and `root` needs no entry.
-pub(super) fn owner(root: &Path, text: &str) -> Result<Owner> {
+pub(super) fn owner(root: &Path, text: &str) -> Result<Owner, images::Error> {
     let number = |name: &str| {
         if name == "root" {
             Some(0)

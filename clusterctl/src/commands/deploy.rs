@@ -256,8 +256,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
 async fn check_second_copy(client: &Client, spec: &api::model::StackSpec, own: &str) -> Result<()> {
     let (name, stacks) = (&spec.name, super::stack::fetch(client).await?);
     let exists = |name: &str| stacks.iter().any(|row| row.stack.name == name);
-    let is_service =
-        spec.services.contains_key(&format!("{name}_{name}")) && spec.services.len() > 1;
+    let is_service = spec.services.contains_key(&format!("{name}_{name}"));
     if exists(name) || !(is_service || exists(own)) {
         return Ok(());
     }
@@ -278,26 +277,10 @@ async fn check_second_copy(client: &Client, spec: &api::model::StackSpec, own: &
         ));
     }
     if let Some(other) = twins.first() {
-        let names = spec
-            .services
-            .values()
-            .flat_map(|service| &service.spec.template.container.mounts)
-            .filter_map(|mount| match &mount.source {
-                api::model::MountSource::Volume(volume)
-                    if !volume.contains(name) && !api::template::is_template(volume) =>
-                {
-                    Some(volume)
-                }
-                _ => None,
-            });
-        screen::remark(match names.min() {
-            Some(shared) => api::warning!(
-                "{name} is a new stack beside {other}, but volume {shared} has a fixed name, so they may share its data"
-            ),
-            None => message!(
-                "{name} is a new stack beside {other}, with all services of the file and its own volumes."
-            ),
-        });
+        // The leader warns about the volumes and folders that both would write.
+        screen::remark(message!(
+            "{name} is a new stack beside {other}, with all services of the file."
+        ));
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ pub mod ports;
 #[cfg(test)]
 mod tests;
 pub mod volumes;
+mod writers;
 
 use crate::refusal::Refusal;
 use api::model::{Message, ServiceSpec, Timestamp};
@@ -32,6 +33,11 @@ pub fn judge(before: &State, ops: &[Op], at: Timestamp) -> Result<Vec<Message>, 
         specs
             .iter()
             .filter_map(|spec| aliases::warning(before, spec)),
+    );
+    warnings.extend(
+        specs
+            .iter()
+            .flat_map(|spec| writers::warnings(before, spec)),
     );
     specs.retain(|spec| {
         spec.published().next().is_some()

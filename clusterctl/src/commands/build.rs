@@ -11,6 +11,7 @@ use crate::output::{self, Format, FormatArg};
 use anyhow::{Context, Result, ensure};
 use compose::{Build, FILE_LIMIT};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Build an image from a Dockerfile
@@ -87,7 +88,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .transpose()
             .context("can't read the Dockerfile from standard input")?,
         context: args.context,
-        args: pairs(&args.build_arg, |name| std::env::var(name).ok()),
+        args: arguments(&args.build_arg),
         labels: pairs(&args.label, |_| Some(String::new())),
         target: args.target,
         network: args.network,
@@ -222,6 +223,11 @@ fn default_dockerfile(context: &Path) -> PathBuf {
         .find(|path| path.is_file())
         .unwrap_or(&paths[0])
         .clone()
+}
+
+/// Returns the values of `--build-arg`.
+pub fn arguments(texts: &[String]) -> BTreeMap<String, String> {
+    pairs(texts, |name| std::env::var(name).ok())
 }
 
 /// Splits each `NAME=VALUE`. A name alone gets its value from `default`.

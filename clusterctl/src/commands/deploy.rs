@@ -37,6 +37,7 @@ Examples:
   clusterctl deploy --plan --show-values
   clusterctl deploy -m 'Add the checkout page' -c flask-redis.yml shop
   clusterctl deploy --pull -c flask-redis.yml shop
+  clusterctl deploy --no-cache --build-arg VERSION=3.13
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
 pub struct Args {
@@ -63,6 +64,12 @@ pub struct Args {
     /// Use the existing images of services with build: instead of building them
     #[arg(long)]
     no_build: bool,
+    /// Run all steps of the builds, even those in the cache
+    #[arg(long, conflicts_with = "no_build")]
+    no_cache: bool,
+    /// Set an ARG of all builds; without a value, take it from the environment
+    #[arg(long, value_name = "NAME[=VALUE]", conflicts_with = "no_build")]
+    build_arg: Vec<String>,
     /// Ask the registries for newer images, as with pull_policy: always; not for services with build:
     #[arg(long)]
     pull: bool,
@@ -194,6 +201,8 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         .map(|_| Checkout::refuse_chains(&builds))
         .transpose()?;
     for mut image in builds.into_iter().filter(|_| !args.no_build) {
+        image.no_cache |= args.no_cache;
+        image.args.extend(build::arguments(&args.build_arg));
         if let Some(checkout) = checkout {
             image.pull |= args.pull;
             checkout.build(client, image, &mut spec).await?;

@@ -5,6 +5,7 @@ pub mod check;
 mod checkout;
 pub mod files;
 pub mod notices;
+mod overrides;
 pub mod plan;
 mod project;
 pub mod report;
@@ -136,8 +137,20 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         own_name,
         read,
         builds,
-        ..
+        files,
+        has_default_files,
+        override_warning,
     } = args.files.read(args.stack, None, checkout)?;
+    if has_default_files {
+        let names: Vec<String> = files
+            .iter()
+            .map(|file| file.display().to_string())
+            .collect();
+        screen::remark(format!("Using {}", names.join(" and ")));
+    }
+    if let Some(warning) = override_warning {
+        screen::remark(warning);
+    }
     let (mut spec, warnings) = match read {
         Ok(read) => read,
         Err(errors)

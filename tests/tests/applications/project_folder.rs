@@ -1,6 +1,6 @@
 //! Commands in the folder of a Compose file: its stack, and short names.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cluster_tests::shell::{Shell, contains, in_lab};
 
 const STACK: &str = "
@@ -57,5 +57,49 @@ fn commands_find_the_stack_of_their_folder() {
         one.fails("c restore data", "clusterctl volume restore notes_data")?;
         short_names(one)?;
         own_names_come_first(one, two)
+    });
+}
+
+#[test]
+fn an_override_file_is_named_with_its_ports_and_mounts() {
+    in_lab(1, |[node]| {
+        node.write("services: {web: {build: app}}")?;
+        node.ok("mkdir app; echo 'FROM busybox:1' >app/Dockerfile")?;
+        node.ok("echo 'services: {web: {ports: [5678:5678], volumes: [./app:/app]}}' >compose.override.yml")?;
+        contains(
+            &node.ok("c deploy --plan s")?,
+            &[
+                "Using compose.yml and compose.override.yml",
+                "publishes port 5678 of s_web",
+                "mounts ./app over /app",
+                "-c compose.yml",
+            ],
+        )?;
+        let chosen = node.ok("c deploy --plan -c compose.yml -c compose.override.yml s")?;
+        ensure!(!chosen.contains("for development"), "{chosen}");
+        Ok(())
+    });
+}
+
+#[test]
+fn deploy_passes_its_options_to_the_builds() {
+    in_lab(1, |[node]| {
+        node.write(
+            "services: {web: {<<: *idle, image: web, build: {context: app, args: {V: file}}}}",
+        )?;
+        let dockerfile = "FROM busybox:1
+            ARG V
+            COPY --chown=absent:7 Dockerfile /
+            RUN echo $V $(stat -c %u:%g /Dockerfile) $(cat /proc/sys/kernel/random/uuid) >/built";
+        node.ok(&format!("mkdir app; echo '{dockerfile}' >app/Dockerfile"))?;
+
+        node.prints("c deploy --build-arg V=option s", "no user absent")?;
+        let first = node.ok("c exec s_web cat /built")?;
+        contains(&first, &["option 0:7"])?;
+
+        node.ok("V=option c deploy --no-cache --build-arg V s")?;
+        let second = node.ok("c exec s_web cat /built")?;
+        ensure!(second.starts_with("option") && second != first, "{second}");
+        Ok(())
     });
 }

@@ -1,10 +1,11 @@
 //! The Compose files of `clusterctl deploy`: the options that name them, and reading them.
 
 use super::checkout::Checkout;
+use super::overrides::{self, Described};
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
 use api::message;
-use api::model::StackSpec;
+use api::model::{Message, StackSpec};
 use compose::{ComposeError, FILE_LIMIT, Input, Warning};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -47,6 +48,10 @@ pub struct Stack {
     pub own_name: Option<String>,
     /// The files, as the user named them.
     pub files: Vec<PathBuf>,
+    /// The command has found the files itself.
+    pub has_default_files: bool,
+    /// Warning about an override file that nobody has named.
+    pub override_warning: Option<Message>,
     /// Images to build before the deploy.
     pub builds: Vec<compose::Build>,
     pub read: std::result::Result<(StackSpec, Vec<Warning>), Vec<ComposeError>>,
@@ -90,9 +95,12 @@ impl FileArgs {
             read_file: &read_any,
             base_dir: &here,
         };
-        let paths = match self.compose_file.is_empty() {
-            true => default_files(&input, &here, checkout.is_some())?,
-            false => self.compose_file,
+        let has_default_files = self.compose_file.is_empty();
+        let are_files_unnamed = has_default_files && listed_files(&input).is_none();
+        let paths = if has_default_files {
+            default_files(&input, &here, checkout.is_some())?
+        } else {
+            self.compose_file
         };
         input.files = paths
             .iter()
@@ -122,18 +130,50 @@ impl FileArgs {
             eprintln!("Stack name: {name}");
         }
         input.stack = &name;
+        let without_override = if are_files_unnamed && paths.len() > 1 {
+            read_first_file(&input)
+        } else {
+            None
+        };
         let (read, builds) = match compose::read_with_builds(input) {
             Ok((spec, warnings, builds)) => (Ok((spec, warnings)), builds),
             Err(errors) => (Err(errors), Vec::new()),
+        };
+        let override_warning = match (&without_override, &read, &paths[..]) {
+            (Some(plain), Ok((merged, _)), [main, added]) => overrides::warning(
+                &Described {
+                    file: main,
+                    stack: plain,
+                },
+                &Described {
+                    file: added,
+                    stack: merged,
+                },
+            ),
+            _ => None,
         };
         Ok(Stack {
             name,
             own_name,
             files: paths,
+            has_default_files,
+            override_warning,
             builds,
             read,
         })
     }
+}
+
+/// Returns the stack of the first file alone, if that is valid.
+fn read_first_file(input: &Input<'_>) -> Option<StackSpec> {
+    let alone = Input {
+        files: vec![input.files.first()?.clone()],
+        env_files: input.env_files.clone(),
+        profiles: input.profiles.clone(),
+        ..*input
+    };
+    let (stack, ..) = compose::read_with_builds(alone).ok()?;
+    Some(stack)
 }
 
 /// Returns the stack that a plain `clusterctl deploy` would change here, even if its files have errors.
@@ -193,10 +233,14 @@ fn read_file(input: &Input<'_>, path: &Path) -> Result<(PathBuf, Vec<u8>)> {
     Ok((path.to_owned(), bytes))
 }
 
+fn listed_files(input: &Input<'_>) -> Option<String> {
+    compose::variable(input, "COMPOSE_FILE").filter(|list| !list.is_empty())
+}
+
 /// Returns the files of COMPOSE_FILE, or those with a default name in this folder or the nearest one above it. For a commit,
 /// those above belong to another stack.
 fn default_files(input: &Input<'_>, here: &Path, is_commit: bool) -> Result<Vec<PathBuf>> {
-    if let Some(listed) = compose::variable(input, "COMPOSE_FILE").filter(|list| !list.is_empty()) {
+    if let Some(listed) = listed_files(input) {
         let separator =
             compose::variable(input, "COMPOSE_PATH_SEPARATOR").filter(|s| !s.is_empty());
         let separator = separator.unwrap_or_else(|| ":".into());

@@ -67,7 +67,7 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
     use {Guess::*, Kind::*, container::Command as C, service::Command as S, volume::Command as V};
     let all = Vec::from_iter;
     Some(match command {
-        Command::Exec(args) => (Container, Announced, vec![&mut args.target]),
+        Command::Exec(args) => (Container, Silent, vec![&mut args.target]),
         Command::Rebalance(args) => (Service, Announced, all(&mut args.services)),
         Command::Container(command) => match command {
             C::Logs(args) => (Container, Silent, vec![&mut args.target]),
@@ -75,7 +75,7 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
             C::Stats(args) => (Container, Silent, all(&mut args.names)),
             C::PortForward(args) => (Container, Announced, vec![&mut args.container]),
             C::Attach(args) => (Container, Announced, vec![&mut args.container]),
-            C::Cp(args) => (Container, Announced, [&mut args.source, &mut args.destination].into_iter().filter(|path| container::in_container(path).is_some()).collect()),
+            C::Cp(args) => (Container, Silent, [&mut args.source, &mut args.destination].into_iter().filter(|path| container::in_container(path).is_some()).collect()),
             C::Restart(args) => (Container, Announced, all(&mut args.targets.names)),
             C::Stop(args) => (Container, Never, all(&mut args.targets.names)),
             C::Kill(args) => (Container, Never, all(&mut args.targets.names)),

@@ -10,6 +10,11 @@ use clap::Parser;
 #[rustfmt::skip]
 const COMMANDS: &[(&str, &str, &str)] = &[
     ("up", "deploy all services of a Compose file", "deploy *"),
+    ("compose up", "deploy all services of a Compose file", "deploy *"),
+    ("compose down", "remove a whole stack, except its named volumes", "stack rm STACK"),
+    ("compose config", "check a Compose file", "deploy --check"),
+    ("compose logs", "read the output of all services", "stack logs"),
+    ("compose ps", "list the tasks of a stack", "stack ps"),
     ("down", "remove a whole stack, except its named volumes", "stack rm STACK"),
     ("rollback", "return a stack to its previous release", "stack rollback STACK"),
     ("history", "list the releases of a stack", "stack history STACK"),
@@ -49,6 +54,7 @@ pub fn lines(mut words: Vec<String>, stack: Option<String>) -> Option<Vec<String
     let of_command = correct_command(&mut words, stack);
     let [problem, advice] = of_command
         .or(correct_deploy(&mut words))
+        .or_else(|| correct_service_run(&mut words))
         .or_else(|| join_time(&mut words))?;
     let is_refused = |words: &[String]| {
         Cli::try_parse_from(start.iter().chain(words)).is_err_and(|error| error.use_stderr())
@@ -72,7 +78,7 @@ pub fn lines(mut words: Vec<String>, stack: Option<String>) -> Option<Vec<String
 /// Replaces a guessed command. Returns the problem and the advice.
 fn correct_command(words: &mut Vec<String>, stack: Option<String>) -> Option<[String; 2]> {
     let line = words.join(" ") + " ";
-    if stack.is_some() && ["logs ", "logs -f "].contains(&&*line) {
+    if stack.is_some() && lacks_only_a_name_for_logs(words) {
         words.insert(0, "stack".into());
         return Some(["logs needs a name".into(), "For all services".into()]);
     }
@@ -87,7 +93,7 @@ fn correct_command(words: &mut Vec<String>, stack: Option<String>) -> Option<[St
     let mut before = String::new();
     rest.retain(|word| {
         let before = std::mem::replace(&mut before, word.clone());
-        *guess != "up"
+        !guess.ends_with("up")
             || word.starts_with('-')
             || ["-f", "-c", "--file", "--env-file", "--profile"].contains(&&*before)
     });
@@ -102,6 +108,31 @@ fn correct_command(words: &mut Vec<String>, stack: Option<String>) -> Option<[St
         format!("there is no command `{guess}`"),
         format!("To {purpose}"),
     ])
+}
+
+fn lacks_only_a_name_for_logs(words: &[String]) -> bool {
+    let with_name = [&["clusterctl".to_owned()], words, &["NAME".to_owned()]].concat();
+    words.first().is_some_and(|word| word == "logs") && Cli::try_parse_from(with_name).is_ok()
+}
+
+/// Does the same for `service run` in the form of `docker compose run`.
+fn correct_service_run(words: &mut Vec<String>) -> Option<[String; 2]> {
+    const IMPLIED: [&str; 5] = ["--rm", "-it", "-i", "-t", "-T"];
+    if words.get(..2)? != ["service", "run"] {
+        return None;
+    }
+    let mut problem = None;
+    while IMPLIED.contains(&words.get(2)?.as_str()) {
+        problem = Some(format!("service run needs no option {}", words.remove(2)));
+    }
+    if words
+        .get(2..4)
+        .is_some_and(|pair| pair.iter().all(|word| !word.starts_with('-')))
+    {
+        words.insert(3, "--".into());
+        problem = Some("service run needs -- before the command".into());
+    }
+    Some([problem?, "To run it in a temporary container".into()])
 }
 
 /// Does the same for the arguments of `deploy`.
@@ -173,6 +204,10 @@ mod tests {
             ("info", "status"),
             ("ls", "stack ls"),
             ("logs -f", "stack logs -f"),
+            ("logs --tail 5", "stack logs --tail 5"),
+            ("compose up -d web", "deploy -d"),
+            ("service run web python -V", "service run web -- python -V"),
+            ("service run --rm web -- ls -t", "service run web -- ls -t"),
             ("system df -v", "df"),
             ("deploy --build -c a.yml", "deploy -c a.yml"),
             ("deploy compose.yaml", "deploy -c compose.yaml"),

@@ -58,7 +58,7 @@ pub enum Failure {
     NoChecker,
     #[error("too many requests are in progress; retry later")]
     Overloaded,
-    #[error("the service did not respond in time")]
+    #[error("the service did not respond within the route's response_timeout")]
     Timeout,
 }
 

@@ -68,7 +68,7 @@ impl ClosedPort {
             )
         } else if open.is_empty() {
             format!(
-                "listens neither on port {port} nor on another. If the program needs more time, set healthcheck.start_period"
+                "has not opened port {port}, or any other. If the program needs more time, set healthcheck.start_period"
             )
         } else {
             let others = Vec::from_iter(open.iter().map(ToString::to_string));

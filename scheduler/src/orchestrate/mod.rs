@@ -28,7 +28,6 @@ pub(crate) use rollout::waits_for_failure;
 pub use runs::run_now;
 pub(crate) use slot::ended_for_good;
 pub(crate) use teardown::{finished_stacks, removal};
-pub(crate) use update::may_lack_database;
 pub(crate) use update::{Placed, reason, starts_first};
 
 /// Plans all services.

@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 
 /// Number of refusals by different nodes that count as a failure. A slot remembers at least as many tasks.
 const REFUSALS_MAX: usize = 5;
+/// Longest life of a task whose end a starting database explains. A second attempt of a longer one would prolong an outage.
+const QUICK_END_MS: u64 = 20_000;
 
 /// State of a service's update, collected while its slots are planned.
 pub(crate) struct RollingUpdate<'a> {
@@ -264,22 +266,24 @@ where
             wake(policy.monitor_ms);
             progress.is_settled = false;
         }
-        let failure = last_failure(&slot, plan.service.service, started_at);
+        let failure = last_failure(&slot, plan.service.service, started_at)
+            .filter(|failure| !may_lack_database(plan.state, plan.service.service, failure.task));
         progress.failures.extend(failure);
         let returns = plan.fallback.is_some() && plan.service.service.may_return(slot.number);
-        let fatal = failure.filter(|failure| {
-            returns
-                && is_fatal(&slot, failure)
-                && !may_lack_database(plan.state, plan.service.service, failure.task)
-        });
+        let fatal = failure.filter(|failure| returns && is_fatal(&slot, failure));
         progress.fatal = progress.fatal.or(fatal);
     }
     progress
 }
 
 /// Returns true if a task has started while its release was still replacing a service with data.
-/// Many programs end if their database doesn't answer yet, so they get another attempt.
-pub(crate) fn may_lack_database(state: &State, service: &Service, task: &Task) -> bool {
+/// Many programs end if their database doesn't answer yet, so that is no failure, and they get another attempt.
+fn may_lack_database(state: &State, service: &Service, task: &Task) -> bool {
+    let has_ended_quickly =
+        task.has_exited() && task.status.at.since_ms(task.meta.created_at) < QUICK_END_MS;
+    if !has_ended_quickly || service.spec.template.restart.condition == RestartCondition::None {
+        return false;
+    }
     let Some(release) = state.revertible_release(service) else {
         return false;
     };
@@ -301,7 +305,12 @@ pub(crate) fn may_lack_database(state: &State, service: &Service, task: &Task) -
         let was_starting = other.update.as_ref().is_some_and(|update| {
             update.state == UpdateState::Updating || update.ended_at > task.meta.created_at
         });
+        // Two crashing services must not excuse each other.
+        let has_crashed = state
+            .tasks_of_service(other.id)
+            .any(|own| own.has_exited() && own.template_revision == other.template_revision);
         was_starting
+            && !has_crashed
             && !(is_awaited || is_client || other.spec.job)
             && super::dependencies::awaited(state, other).is_none()
             && container.image != service.spec.template.container.image

@@ -2,7 +2,6 @@
 
 use super::progress::{self, STABLE_MS};
 use super::{Event, Fault, Judged, judge};
-use crate::orchestrate::may_lack_database;
 use api::model::{
     FailureCause, Release, ReleaseResult, Service, ServiceSpec, ServiceStage, Timestamp,
 };
@@ -121,12 +120,10 @@ fn has_failed(state: &State, service: &Service) -> bool {
     if update.is_final {
         return true;
     }
-    let ended = state
-        .tasks_of_service(service.id)
-        .filter(|task| task.has_exited());
-    let last = ended.max_by_key(|task| task.meta.created_at);
     matches!(update.cause, FailureCause::Crash | FailureCause::Route)
-        && last.is_some_and(|task| !may_lack_database(state, service, task))
+        && state
+            .tasks_of_service(service.id)
+            .any(|task| task.has_exited())
 }
 
 /// Returns the event that starts the way back, if another event has just turned `old` into the failed release `new`.

@@ -192,3 +192,22 @@ fn a_second_deploy_waits_for_a_running_migration() {
         node.prints_soon("echo $(cat log/steps)", "begin1 end begin2 begin3 end")
     });
 }
+
+#[test]
+fn a_program_that_ends_while_its_database_restarts_gets_another_attempt() {
+    in_lab(1, |[node]| {
+        write_with_data(node, 1, "true", "true")?;
+        node.ok("sed -i 's/files:.data/&:ro/' compose.yml; c deploy s")?;
+
+        // Only the first attempt ends. It can't write, so its slot could return to the old version.
+        write_with_data(
+            node,
+            2,
+            "sleep 1 | nc db 5432 | grep ready || exit 1",
+            "nc -l -p 5432 -e true; nc -l -p 5432 -e echo ready",
+        )?;
+        node.ok("sed -i 's/files:.data/&:ro/' compose.yml; c deploy s")?;
+        node.prints("c service ps s_web", "exit code 1")?;
+        node.prints("c exec s_web env", "V=2")
+    });
+}

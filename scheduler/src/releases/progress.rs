@@ -30,7 +30,7 @@ pub(super) fn of_rollback(service: &Service) -> Option<ServiceProgress> {
         .filter(|it| it.state.is_rollback())?;
     let (name, why) = (&service.spec.name, update.message.clone());
     let text = why.after(format_args!(
-        "the update of {name} has failed, and its configuration before is in use again: "
+        "the update of {name} has failed, and it returns to its previous configuration: "
     ));
     Some(at_stage(Stage::Failed, update.cause, text))
 }

@@ -195,7 +195,7 @@ fn change_one_service(lab: &Lab) -> Result<()> {
     let text = &failed.stderr;
     ensure!(!failed.success(), "a failing update succeeded");
     ensure!(
-        text.contains("configuration before is in use again") && text.contains("exit code 3"),
+        text.contains("returns to its previous configuration") && text.contains("exit code 3"),
         "{text}"
     );
     wait_for("the update is rolled back", LIMIT, || {

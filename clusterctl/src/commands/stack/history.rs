@@ -128,7 +128,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let name = &args.stack.name()?;
     let history = fetch(client, name).await?;
     let releases = history.releases.iter().zip(1..);
-    let rows = releases.map(|(release, next)| (release, history.releases.get(next)));
+    let rows = releases.map(|(release, next)| {
+        (
+            release,
+            history.releases[next..]
+                .iter()
+                .find(|earlier| !earlier.is_undone()),
+        )
+    });
     let rows: Vec<Row<'_>> = rows.map(|(release, before)| row(release, before)).collect();
     let now = jiff::Timestamp::now();
     let header = ["RELEASE", "DEPLOYED", "USER", "RESULT", "IMAGES", "MESSAGE"];

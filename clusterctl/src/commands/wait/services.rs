@@ -237,7 +237,7 @@ impl Waiting<'_> {
             update.filter(|it| it.state.is_rollback() && self.updating.contains(name))
         {
             let text = format!(
-                "the update of {name} has failed, and its configuration before is in use again: {}",
+                "the update of {name} has failed, and it returns to its previous configuration: {}",
                 undone.message
             );
             bail!(self.failure(Some(row), vec![text.into()]));

@@ -35,7 +35,7 @@ pub fn card(stack: &str, history: &ListReleasesReply, may_roll_back: bool) -> Ma
                 td { (badge(release)) }
                 td { (text::ago(release.at)) }
                 td { (release.user) }
-                td.image { @for image in release.new_images(history.releases.get(at + 1)) { div { (image) } } }
+                td.image { @for image in release.new_images(history.releases[at + 1..].iter().find(|earlier| !earlier.is_undone())) { div { (image) } } }
                 td.reason {
                     div { (release_description(release.restores, &release.message)) }
                     @if !release.activity.is_empty() { div.muted { (release.activity) } }

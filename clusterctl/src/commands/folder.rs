@@ -9,7 +9,7 @@ use crate::cli::{Cli, Command};
 use crate::client::Client;
 use crate::exit::WithCode;
 use crate::screen;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use api::proto::ListServicesRequest;
 use clap::Parser;
 
@@ -125,9 +125,17 @@ pub async fn expand(client: &Client, command: &mut Command) -> Result<()> {
         let name = text.split(':').next().unwrap_or_default();
         match is_short(client, kind, &stack, name).await? {
             false => {}
-            true if guess == Guess::Never => screen::remark(format!(
-                "This command takes no short names: {name} of stack {stack} is {stack}_{name}."
-            )),
+            true if guess == Guess::Never => {
+                // No object has this name, so the command could only reach one whose id begins with it by chance.
+                if count == 1 && kind != Kind::Volume {
+                    bail!(
+                        "this command takes no short names: {name} of stack {stack} is {stack}_{name}"
+                    );
+                }
+                screen::remark(format!(
+                    "This command takes no short names: {name} of stack {stack} is {stack}_{name}."
+                ));
+            }
             true => {
                 *text = format!("{stack}_{text}");
                 expanded.push(text.clone());

@@ -5,7 +5,7 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault.
-const RARE: [u64; 1] = [1_798_772_860];
+const RARE: [u64; 2] = [1_798_772_860, 1_798_854_741];
 
 #[test]
 fn the_first_histories_pass_and_have_each_kind_of_step_and_interruption() {

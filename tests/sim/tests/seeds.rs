@@ -63,6 +63,12 @@ fn a_network_that_fills_up_within_one_pass_lets_a_task_stop_first() {
 }
 
 #[test]
+fn a_slot_whose_only_task_with_a_volume_never_started_is_free_after_its_stacks_removal() {
+    let outcome = run::seed(1_798_854_899, &Without::default(), false);
+    assert_eq!(outcome.violation, None);
+}
+
+#[test]
 fn a_seed_always_gives_the_same_run() {
     let runs = || {
         let outcome = run::seed(7, &Without::default(), false);

@@ -64,6 +64,10 @@ impl Invariant for State {
                             .is_some_and(|new| is_wanted(new, *slot, volume))
                 }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
+                // The removal of a stack deletes its ended tasks at once.
+                Event::Task(id, Some(old), None) if is_of_removed_stack(state, old) => {
+                    self.homes.retain(|_, home| home.unstarted != [*id]);
+                }
                 Event::Volume(_, old, Some(new)) => {
                     let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);
                     let restored = crate::standby::restored(old.as_deref(), new).map(|it| it.to);
@@ -138,6 +142,11 @@ impl State {
         }
         Ok(())
     }
+}
+
+fn is_of_removed_stack(state: &Cluster, task: &Task) -> bool {
+    let service = state.services().get(&task.service);
+    service.is_some_and(|service| state.removed_stack(service).is_some())
 }
 
 /// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.

@@ -22,6 +22,8 @@ struct Worked {
     points: Vec<AllData>,
     /// A deploy has started other tasks since, so a restore point should exist.
     is_saved: bool,
+    /// A rollback has left it although its backup failed, so no later restore point has its data.
+    was_left_unsaved: bool,
 }
 
 /// A request to the managers.
@@ -237,7 +239,17 @@ impl User {
             }
         }
 
-        if let Some(last) = self.worked.last_mut().filter(|_| !is_rollback) {
+        let has_skipped_backup = self.world.newest().is_some_and(|release| {
+            release.saves_data && release.is_applied() && release.restore_point().next().is_none()
+        });
+        if let Some(last) = self.worked.last_mut() {
+            last.was_left_unsaved |= has_skipped_backup && number.is_some();
+        }
+        if let Some(last) = self
+            .worked
+            .last_mut()
+            .filter(|last| !is_rollback && !last.was_left_unsaved)
+        {
             let has_started = self
                 .world
                 .last_started
@@ -253,6 +265,7 @@ impl User {
                 file,
                 points: Vec::new(),
                 is_saved: false,
+                was_left_unsaved: false,
             });
         }
         Ok(())

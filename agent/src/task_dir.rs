@@ -49,6 +49,18 @@ impl TaskDir {
         self.0.join("root")
     }
 
+    /// Returns the directory at which an earlier image of the service is mounted while the task is prepared.
+    #[must_use]
+    pub fn earlier_image_mount(&self) -> PathBuf {
+        self.0.join("earlier")
+    }
+
+    /// Returns the file with the warnings about the task's files, one on each line.
+    #[must_use]
+    pub fn file_warnings(&self) -> PathBuf {
+        self.0.join("file-warnings")
+    }
+
     /// Returns the container's root file system.
     #[must_use]
     pub fn rootfs(&self) -> PathBuf {

@@ -423,7 +423,7 @@ impl Fetcher {
         })
     }
 
-    async fn local(&self, name: &str) -> Result<Option<Image>> {
+    pub async fn local(&self, name: &str) -> Result<Option<Image>> {
         let name = name.to_owned();
         self.with_store(move |store| store.resolve(&name)).await
     }

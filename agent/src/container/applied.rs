@@ -16,7 +16,7 @@ const _: fn(TaskTemplate, HealthCheck) = |template, check| {
     } = template;
     let ContainerSpec {
         // The supervisor.
-        image: _, pinned_image: _, platform: _, pull_policy: _, labels: _, pid_service: _, ipc_service: _,
+        image: _, pinned_image: _, assets: _, platform: _, pull_policy: _, labels: _, pid_service: _, ipc_service: _,
         // `Launch`.
         mounts: _, user: _, group_add: _, device_requests: _,
         // `shim_spec` and `oci_config`.

@@ -5,7 +5,7 @@ use crate::container;
 use crate::node_context::NodeContext;
 use crate::running_task::{RunningTask, TaskEndpoint};
 use api::convert::id_bytes;
-use api::model::{STOP_GRACE_MS, Task, TaskTemplate};
+use api::model::{ContainerSpec, STOP_GRACE_MS, Task, TaskTemplate};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
@@ -24,6 +24,8 @@ pub(crate) struct AssignedTask {
     pub awaited_routes: Vec<api::proto::RouteBackend>,
     /// Digests of the project files of later releases, which this task must not get.
     pub later_files: Vec<String>,
+    /// Other images that the service has run lately, the newest first.
+    pub earlier_images: Vec<ContainerSpec>,
     /// False if the service has `init: false`.
     pub may_add_init: bool,
     /// False once the service or its stack is removed.
@@ -70,6 +72,12 @@ impl AssignedTask {
             is_on_trial: sent.is_on_trial,
             later_files: sent.later_files.clone(),
             awaited_routes: sent.awaited_routes.clone(),
+            earlier_images: sent
+                .earlier_images
+                .iter()
+                .cloned()
+                .flat_map(ContainerSpec::try_from)
+                .collect(),
             may_add_init: sent.may_add_init,
             keeps_logs: sent.keeps_logs,
             link_addr: Default::default(),

@@ -68,10 +68,12 @@ fn remove_files(dir: &TaskDir, volumes: &Volumes) -> Vec<String> {
     if let Err(error) = secret_files::remove(&dir.secrets()) {
         problems.push(format!("can't remove {}: {error}", dir.secrets().display()));
     }
-    if dir.image_mount().exists()
-        && let Err(error) = images::unmount_rootfs(&dir.image_mount())
-    {
-        problems.push(error.full());
+    for mount in [dir.image_mount(), dir.earlier_image_mount()] {
+        if mount.exists()
+            && let Err(error) = images::unmount_rootfs(&mount)
+        {
+            problems.push(error.full());
+        }
     }
     if let Err(error) = volumes.release(dir) {
         problems.push(error.to_string());
@@ -79,7 +81,12 @@ fn remove_files(dir: &TaskDir, volumes: &Volumes) -> Vec<String> {
     if !problems.is_empty() {
         return problems;
     }
-    for part in [dir.image_mount(), dir.etc_root(), dir.volumes()] {
+    for part in [
+        dir.image_mount(),
+        dir.earlier_image_mount(),
+        dir.etc_root(),
+        dir.volumes(),
+    ] {
         match fs::remove_dir_all(&part) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 problems.push(format!("can't remove {}: {error}", part.display()));

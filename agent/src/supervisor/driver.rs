@@ -153,6 +153,9 @@ impl Driver {
                     status.has_inner_volume = slot.has_inner_volume();
                     status.is_data_unchanged =
                         status.state.is_ended() && node.task_dir(id).unchanged_marker().exists();
+                    if status.state == TaskState::Running {
+                        status.file_warnings = super::earlier_images::warnings(&node.task_dir(id));
+                    }
                     if status.state == TaskState::Running && status.message.is_empty() {
                         status.message = docker_folder_notice(&assigned.template.container.mounts)
                             .unwrap_or_default()

@@ -13,6 +13,7 @@ mod cleanup;
 mod container_end;
 pub(crate) mod data_stamp;
 mod driver;
+mod earlier_images;
 mod health;
 mod link_addr;
 mod offline_restart;

@@ -2,6 +2,7 @@
 
 use super::adopt::HEALTH_LABEL;
 use super::assigned_task::{AssignedTask, ContainerFacts};
+use super::earlier_images::EarlierImages;
 use super::health::HealthProbe;
 use super::task_network::{self, OWNER_LABEL};
 use crate::container::etc_files::EtcBase;
@@ -79,6 +80,7 @@ pub(super) async fn prefetch(
         ))
         .await?;
         image_for(&node.images, &spec, assigned.task.id).await?;
+        EarlierImages::fetch(node, assigned).await;
         Ok(())
     };
     cancel
@@ -109,6 +111,10 @@ pub(super) async fn prepare(
     let hostname = container::hostname(&assigned.task, &assigned.template, &node.hostname);
     let image = tokio::select! {
         image = image_for(&node.images, spec, assigned.task.id) => image?,
+        () = cancel.cancelled() => return Err(PrepareError::Cancelled),
+    };
+    let earlier = tokio::select! {
+        earlier = EarlierImages::fetch(node, assigned) => earlier,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
     let payloads = tokio::select! {
@@ -153,6 +159,7 @@ pub(super) async fn prepare(
         assigned: assigned.clone(),
         image: image.clone(),
         launch: launch.clone(),
+        earlier,
         written_copies,
         payloads,
     };
@@ -240,6 +247,7 @@ struct FileWork {
     assigned: AssignedTask,
     image: Image,
     launch: Launch,
+    earlier: EarlierImages,
     /// Paths in the container at which it may write to this node's copy of a project file.
     written_copies: Vec<String>,
     payloads: PayloadMap,
@@ -256,6 +264,7 @@ impl FileWork {
         write(&dir.slot(), &self.assigned.task.slot.to_string())?;
         let rootfs = images::mount_volatile_rootfs(&self.image, &dir.image_mount())?;
         let mut files = self.launch.files(rootfs, &self.volumes)?;
+        self.earlier.apply(&self.launch, &files.mounts);
         self.launch.enter(&mut files, self.shared, &self.volumes)?;
         self.observer.starting(dir, &self.launch.spec);
         if let Some(slot) = &self.launch.slot {

@@ -6,6 +6,7 @@
 //! - `standby` keeps copies of other nodes' volumes, `aside` renames copies that were replaced, and `bin` keeps removed ones.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `emptied` notices a volume that has lost all its files, and `inner` keeps an image's volumes inside named ones.
+//! - `hidden_files` finds the files of a new image that a volume hides.
 //! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `instant` copies volumes as they are at one instant.
@@ -23,6 +24,7 @@ mod directory;
 mod docker_folders;
 mod emptied;
 mod error;
+pub(crate) mod hidden_files;
 pub(crate) mod in_root;
 mod inner;
 pub(crate) mod instant;
@@ -35,7 +37,7 @@ mod prepared_binds;
 mod record;
 mod restores;
 mod retention;
-mod seed;
+pub(crate) mod seed;
 mod slots;
 pub(crate) mod standby;
 mod tight_disk;

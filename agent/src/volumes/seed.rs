@@ -15,14 +15,14 @@ use support::atomic_file;
 const SINGLE_SYNCS_MAX: usize = 64;
 
 /// Returns the image's directory at `target`, if there is one. Links are followed as in the container.
-pub(super) fn find_seed(rootfs: &Path, target: &str) -> Option<PathBuf> {
+pub(crate) fn find_seed(rootfs: &Path, target: &str) -> Option<PathBuf> {
     let path_in = |path| in_root::path_of(&in_root::resolve(rootfs, path).ok()?).ok();
     let path = path_in(target)?;
     (path.is_dir() && Some(&path) != path_in("/").as_ref()).then_some(path)
 }
 
 /// Returns true if a directory has no entries.
-pub(super) fn is_empty(dir: &Path) -> io::Result<bool> {
+pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(dir)?.next().is_none())
 }
 
@@ -35,6 +35,30 @@ pub(super) fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
         return Ok(nix::unistd::syncfs(File::open(to)?)?);
     }
     copy.unsynced.iter().try_for_each(atomic_file::sync)
+}
+
+/// Copies the entries that the directory `to` lacks, at any depth, and follows no link. No container may use either directory.
+///
+/// Hidden files are left out: Sprockets would find two manifests, and could choose the old one.
+pub(crate) fn add_missing(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        let target = to.join(entry.file_name());
+        match fs::symlink_metadata(&target) {
+            Ok(present) if present.is_dir() && entry.file_type()?.is_dir() => {
+                add_missing(&entry.path(), &target)?
+            }
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Copy::default().entry(&entry.path(), &target)?
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// Moves the content and the attributes of a directory to another one of the same mount, and waits until that is on disk.

@@ -104,6 +104,9 @@ pub struct ContainerSpec {
     /// Check that tells whether the container is healthy; absent for the image's own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<HealthCheck>,
+    /// Folders that also get the files of the service's previous image, for pages that browsers still have open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assets: Vec<String>,
 }
 
 /// Label of a service with `init: false`, to which nodes add no init. In the task's template, it would restart the services that
@@ -114,6 +117,30 @@ pub const NO_INIT_LABEL: &str = "clusterd.no-init";
 pub const BACKGROUND_LABEL: &str = "clusterd.background";
 
 impl ContainerSpec {
+    /// Returns the reason why a folder of `assets` can't get earlier files.
+    #[must_use]
+    pub fn assets_problem(&self) -> Option<String> {
+        for folder in &self.assets {
+            let path = std::path::Path::new(folder);
+            if !path.is_absolute() || path.file_name().is_none() {
+                return Some(format!(
+                    "{folder:?} is not the absolute path of a folder, such as /app/public/assets"
+                ));
+            }
+            if let Some(mount) = self
+                .mounts
+                .iter()
+                .find(|mount| path.starts_with(&mount.target))
+            {
+                return Some(format!(
+                    "the mount at {} hides the image's files in {folder}; remove that mount, or x-assets",
+                    mount.target
+                ));
+            }
+        }
+        None
+    }
+
     /// Makes the container yield CPU time and memory to the user's services.
     pub fn make_background(&mut self) {
         self.labels.insert(BACKGROUND_LABEL.into(), "true".into());

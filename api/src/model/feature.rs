@@ -7,8 +7,8 @@
 //! it is older than 0.2.0, it comes with another feature, or nothing is lost without it.
 
 use super::{
-    BackupOptions, BackupPolicy, ContainerSpec, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, Mount,
-    Resources, ServiceSpec, StackSpec, VolumePolicy,
+    BackupOptions, BackupPolicy, ContainerSpec, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5,
+    LEVEL_0_6, Mount, Resources, ServiceSpec, StackSpec, VolumePolicy,
 };
 use std::fmt;
 
@@ -61,6 +61,10 @@ impl Feature {
     pub const RESTORE_AT_TIME: Self = Self::new(LEVEL_0_5, "--at");
     pub const BIN: Self = Self::new(LEVEL_0_5, "--bin");
     pub const ACKNOWLEDGE: Self = Self::new(LEVEL_0_5, "volume acknowledge");
+
+    pub const ASSETS: Self = Self::new(LEVEL_0_6, "x-assets");
+    pub const PARTIAL_DEPLOY: Self = Self::new(LEVEL_0_6, "--only");
+    pub const BUILD_CONTEXTS: Self = Self::new(LEVEL_0_6, "additional_contexts");
 }
 
 /// Refusal of a feature that the cluster's level doesn't cover.
@@ -177,6 +181,7 @@ impl ContainerSpec {
     #[must_use]
     pub fn newest_feature(&self) -> Option<Feature> {
         let Self {
+            assets,
             device_requests,
             pid_service,
             ipc_service,
@@ -232,6 +237,7 @@ impl ContainerSpec {
             oom_kill_disable: _,
         } = resources;
         newest(&[
+            Feature::ASSETS.used_if(!assets.is_empty()),
             Feature::CDI_DEVICES.used_if(!device_requests.is_empty()),
             Feature::SHARED_NAMESPACES.used_if(pid_service.is_some() || ipc_service.is_some()),
             Feature::REMOTE_LOG_DRIVERS

@@ -38,7 +38,7 @@ impl TaskTemplate {
         let ContainerSpec {
             privileged, mounts, devices, device_requests, device_cgroup_rules, cap_add, host_namespaces, pid_service, ipc_service,
             security, cgroup_parent, oom_score_adj, resources, logging,
-            image: _, pinned_image: _, entrypoint: _, command: _, env: _, labels: _, working_dir: _, user: _, group_add: _,
+            image: _, pinned_image: _, assets: _, entrypoint: _, command: _, env: _, labels: _, working_dir: _, user: _, group_add: _,
             hostname: _, domainname: _, extra_hosts: _, dns: _, tty: _, stdin_open: _, read_only: _, init: _, shm_size: _,
             ulimits: _, sysctls: _, cap_drop: _, stop_signal: _, stop_grace_ms: _, platform: _, pull_policy: _, healthcheck: _,
         } = container;

@@ -166,6 +166,9 @@ pub struct TaskStatus {
     /// The ended task has changed the content of no file in its volumes. Nodes check that only for a revision that has not worked yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_data_unchanged: bool,
+    /// Warnings about the files of a running task, such as those that a volume hides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub file_warnings: Vec<String>,
 }
 
 impl TaskStatus {

@@ -66,6 +66,7 @@ fn isolate_container(container: &mut ContainerSpec, purpose: Purpose) {
         pid_service,
         ipc_service,
         resources,
+        assets,
         image: _,
         pinned_image: _,
         entrypoint: _,
@@ -98,6 +99,8 @@ fn isolate_container(container: &mut ContainerSpec, purpose: Purpose) {
         pull_policy: _,
     } = container;
 
+    // No browser has a page of this container's predecessor.
+    assets.clear();
     // A proxy that finds its back ends by their labels would send requests to the container.
     labels.retain(|key, _| key == BACKGROUND_LABEL);
     release_reservations(resources, purpose);

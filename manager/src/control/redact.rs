@@ -115,7 +115,7 @@ fn hide_container(container: &mut ContainerSpec, found: &mut Vec<String>) {
     #[rustfmt::skip]
     let ContainerSpec {
         env, entrypoint, command, healthcheck, logging, mounts,
-        image: _, pinned_image: _, labels: _, working_dir: _, user: _, group_add: _, hostname: _, domainname: _, extra_hosts: _,
+        image: _, pinned_image: _, assets: _, labels: _, working_dir: _, user: _, group_add: _, hostname: _, domainname: _, extra_hosts: _,
         dns: _, tty: _, stdin_open: _, read_only: _, init: _, shm_size: _, ulimits: _, sysctls: _, cap_add: _, cap_drop: _,
         privileged: _, devices: _, device_requests: _, device_cgroup_rules: _, security: _, host_namespaces: _, pid_service: _,
         ipc_service: _, cgroup_parent: _, oom_score_adj: _, stop_signal: _, stop_grace_ms: _, resources: _, platform: _,

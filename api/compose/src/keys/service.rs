@@ -76,6 +76,7 @@ pub(crate) const SERVICE: Keys = Keys {
         "uts",
         "volumes_from",
         "working_dir",
+        "x-assets",
         "x-routes",
     ],
     ignored: &[

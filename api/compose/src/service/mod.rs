@@ -138,6 +138,10 @@ pub(super) fn read<'n>(
             "x-schedule" => {
                 report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
             }
+            "x-assets" => {
+                let folders = key.strings(report, "the path of a folder");
+                container.assets = folders.into_iter().map(|(_, path)| path).collect();
+            }
             "x-routes" => spec.routes = routes::read(scope, key, report),
             "depends_on" => {
                 (depends_on, terms) =
@@ -207,6 +211,10 @@ pub(super) fn read<'n>(
     let ports = fields.iter().find(|key| key.key == "ports");
     if let Some(ports) = ports {
         check_ports(report, ports, &mut spec);
+    }
+    let assets = fields.iter().find(|key| key.key == "x-assets");
+    if let Some((key, problem)) = assets.zip(spec.template.container.assets_problem()) {
+        report.refuse(key, problem);
     }
     let routes = fields.iter().find(|key| key.key == "x-routes");
     if let Some((key, problem)) = routes.zip(spec.routes_problem()) {

@@ -23,6 +23,7 @@ macro_rules! rules_by_field {
 const CONTAINER_RULES: &[Rule] = rules_by_field! {
     image: [],
     pinned_image: [],
+    assets: [],
     entrypoint: [FreeText("entrypoint")],
     command: [FreeText("command")],
     env: [FreeText("environment")],

@@ -53,16 +53,22 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         let trial = super::routes::trial(state, route, task);
         awaited_routes.extend(trial.filter(|it| !awaited_routes.contains(it)));
     }
+    let is_on_trial = is_on_trial
+        || service.is_some_and(|service| {
+            state.is_current(service, task) && state.revertible_release(service).is_some()
+        });
+    let mut earlier_images = Vec::new();
+    if is_on_trial || !template.container.assets.is_empty() {
+        earlier_images = crate::images::earlier::of_task(state, task);
+    }
     Some(AssignedTask {
         task: Some(task.into()),
         template: Some((&**template).into()),
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
-        is_on_trial: is_on_trial
-            || service.is_some_and(|service| {
-                state.is_current(service, task) && state.revertible_release(service).is_some()
-            }),
+        is_on_trial,
+        earlier_images: earlier_images.iter().map(Into::into).collect(),
         awaited_routes,
         later_files: service
             .map(|service| state.later_project_files(service, template))

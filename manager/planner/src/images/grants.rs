@@ -1,7 +1,7 @@
 //! Images that a strict worker may locate: those of its tasks, and those that the leader is telling it to fetch.
 
 use super::origin::key;
-use api::model::{ContainerSpec, NodeId, RegistryAuth};
+use api::model::{ContainerSpec, NodeId, RegistryAuth, Task};
 use api::state::State;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -39,13 +39,25 @@ impl Grants {
     pub fn allow(&self, state: &State, worker: NodeId, name: &str) -> bool {
         let grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut grants = grants.iter().filter_map(Weak::upgrade);
-        let mut templates = state
+        let mut tasks = state
             .tasks_of_node(worker)
-            .filter(|task| !task.status.state.is_ended())
-            .filter_map(|task| state.template(task));
+            .filter(|task| !task.status.state.is_ended());
         grants.any(|grant| grant.0 == worker && is_image_of(&grant.1, name))
-            || templates.any(|template| is_image_of(&template.container, name))
+            || tasks.any(|task| needs_image(state, task, name))
     }
+}
+
+fn needs_image(state: &State, task: &Task, name: &str) -> bool {
+    let Some(template) = state.template(task) else {
+        return false;
+    };
+    if is_image_of(&template.container, name) {
+        return true;
+    }
+    !template.container.assets.is_empty()
+        && super::earlier::of_task(state, task)
+            .iter()
+            .any(|earlier| is_image_of(earlier, name))
 }
 
 fn is_image_of(container: &ContainerSpec, name: &str) -> bool {

@@ -232,6 +232,9 @@ fn rights(what: &str, spec: &ContainerSpec, problems: &mut Problems) {
             ));
         }
     }
+    if let Some(problem) = spec.assets_problem() {
+        problems.push(format!("{what}: x-assets: {problem}"));
+    }
     if spec
         .oom_score_adj
         .is_some_and(|score| !(-1000..=1000).contains(&score))

@@ -35,6 +35,7 @@ pub fn agrees(sum: &Desired, full: &Desired, excused: &mut Excused) -> bool {
         // These matter only at a task's start, so their changes are not sent.
         (own.is_awaited, own.has_dependencies) = (due.is_awaited, due.has_dependencies);
         own.is_on_trial = due.is_on_trial;
+        own.earlier_images.clone_from(&due.earlier_images);
         own.may_add_init = due.may_add_init;
         own.awaited_routes.clone_from(&due.awaited_routes);
         // This one is sent with the change that ends the task.

@@ -108,6 +108,7 @@ pub(super) fn section() -> Section {
                 "credential_spec",
                 "image: nginx, credential_spec: {file: a.json}",
             ),
+            ("x-assets", "image: nginx, x-assets: /app/assets"),
             ("x-routes", "image: nginx, x-routes: ['http://a -> 80']"),
             ("gpus", "image: nginx, gpus: all"),
             ("models", "image: nginx, models: [a]"),

@@ -4,7 +4,7 @@ use api::model::{Message, NetworkId, ServiceSpec};
 use api::state::State;
 use api::warning;
 
-fn answers_to(spec: &ServiceSpec, network: NetworkId, name: &str) -> bool {
+pub(super) fn answers_to(spec: &ServiceSpec, network: NetworkId, name: &str) -> bool {
     let attached = spec
         .template
         .networks

@@ -8,6 +8,7 @@ pub mod hosts;
 pub mod ports;
 #[cfg(test)]
 mod tests;
+mod uncovered;
 pub mod volumes;
 mod writers;
 
@@ -39,6 +40,7 @@ pub fn judge(before: &State, ops: &[Op], at: Timestamp) -> Result<Vec<Message>, 
             .iter()
             .flat_map(|spec| writers::warnings(before, spec)),
     );
+    warnings.extend(uncovered::warnings(before, ops, &specs));
     specs.retain(|spec| {
         spec.published().next().is_some()
             || !spec.routes.is_empty()

@@ -22,6 +22,8 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
         .filter_map(|name| after.service_by_name(name))
     {
         let name = &service.spec.name;
+        // An image that the stack builds is no database.
+        let may_be_database = !stack.services[name].is_built;
         notes.extend(super::plugins::notes(after, service));
         notes.extend(super::bin::of_deploy(before, service));
         for data in SlotRef::new(service, 1)
@@ -39,7 +41,11 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
             notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
             // The guard warns of replicas that lack existing data.
             if without_copy(after, &observed, service, &data) == 0 {
-                notes.extend(writers(&observed, service, &data));
+                if let Some(note) = writers(&observed, service, &data) {
+                    notes.push(note);
+                } else if may_be_database && !data.mount.read_only {
+                    notes.extend(starts_first(before, service, &data_title(&data.name)));
+                }
             }
         }
         let read = SlotRef::new(service, 1)
@@ -63,7 +69,9 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
                 .all(|mount| mount.target != target.trim_end_matches('/'))
         })) {
             notes.push(slot_data_note(name, target).into());
-            notes.extend(starts_first(service, target));
+            if may_be_database {
+                notes.extend(starts_first(before, service, target));
+            }
         }
     }
     if !before.stacks().contains_key(stack.name.as_str()) {
@@ -168,14 +176,11 @@ fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<M
 
 fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<Message> {
     let (name, title) = (&service.spec.name, data_title(&data.name));
-    let Some(replicas) = service
+    let replicas = service
         .spec
         .mode
         .replicas()
-        .filter(|replicas| *replicas > 1 && !data.is_template)
-    else {
-        return starts_first(service, &title).filter(|_| !data.mount.read_only);
-    };
+        .filter(|replicas| *replicas > 1 && !data.is_template)?;
     let are_together = replicas_share(service, data, observed.demand.services(&data.name))
         && !service.spec.template.placement.ignore_volumes;
     Some(match (are_together, data.mount.read_only) {
@@ -197,12 +202,19 @@ fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Optio
     })
 }
 
-fn starts_first(service: &Service, title: &str) -> Option<Message> {
+/// Warns when a service with data gets the order start-first, or other mounts.
+fn starts_first(before: &State, service: &Service, title: &str) -> Option<Message> {
     let spec = &service.spec;
+    if let Some(old) = before.service_by_name(&spec.name)
+        && old.spec.update.order == spec.update.order
+        && old.spec.template.container.mounts == spec.template.container.mounts
+    {
+        return None;
+    }
     (spec.update.order == UpdateOrder::StartFirst && !spec.template.disconnect.exclusive && !spec.job).then(|| {
         warning!(
             "with start-first, two tasks of service {} write to {title} during each update", spec.name;
-            "a database needs stop-first"
+            "if it has the files of a database, use stop-first"
         )
     })
 }

@@ -67,8 +67,19 @@ fn failed_task<'a>(state: &'a State, service: &Service, stage: Stage) -> Option<
             .filter(|task| {
                 task.has_exited() && (task.status.state == TaskState::Failed || !service.spec.job)
             })
-            .max_by_key(|task| task.meta.created_at),
+            .max_by_key(|task| task.meta.created_at)
+            .filter(|task| update.is_some() || !has_recovered(state, task)),
     }
+}
+
+/// Returns true if a successor of a failed task has worked until it was stopped, as for a restore.
+fn has_recovered(state: &State, failed: &Task) -> bool {
+    state.tasks_of_service(failed.service).any(|later| {
+        later.slot == failed.slot
+            && later.meta.created_at > failed.meta.created_at
+            && later.desired > TaskState::Running
+            && (later.status.state == TaskState::Running || later.status.ready_ms.is_some())
+    })
 }
 
 fn is_killed_by_update(service: &Service, task: &Task) -> bool {

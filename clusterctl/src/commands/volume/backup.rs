@@ -154,7 +154,7 @@ pub fn column(nodes: &[OnNode]) -> String {
         format!("{age} (failing)")
     } else if states().any(|state| state.overdue) {
         format!("{age} (overdue)")
-    } else if states().all(|state| state.archived_since.is_some()) {
+    } else if states().all(|state| state.archived_since.is_some() && state.taken_at.is_some()) {
         format!("{age}, and its log")
     } else {
         age

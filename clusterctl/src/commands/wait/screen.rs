@@ -11,7 +11,7 @@ use api::model::{
     ServiceStage as Stage, TaskId, UpdateState,
 };
 use api::proto::ReleaseRow;
-use api::{advice, message, warning};
+use api::{advice, message};
 use std::collections::BTreeSet;
 
 /// Largest number of services that are shown one by one.
@@ -40,21 +40,16 @@ pub fn progress_of(row: &ServiceRow) -> ServiceProgress {
     })
 }
 
-/// Returns the warning that an update has stopped the last task of a site.
-fn outage(row: &ServiceRow, is_deploy: bool) -> Option<Message> {
+/// Returns the remark that an update has stopped the last task of a site.
+fn outage(row: &ServiceRow) -> Option<Message> {
     let (spec, update) = (&row.service.spec, row.service.update.as_ref()?);
     (row.running == 0 && row.service.proven.is_some() && update.state == UpdateState::Updating)
         .then_some(())?;
     let (url, name) = (spec.served_routes().next()?.url(), &spec.name);
-    let mut text = warning!("{url} doesn't answer until the new task of {name} is ready");
+    let mut text = message!("Requests for {url} wait until the new task of {name} is ready");
     let mounts = &spec.template.container.mounts;
     if row.wanted == 1 && mounts.iter().all(|mount| mount.read_only) {
-        text = text.and(advice!("with two replicas, the site would stay up"));
-    }
-    if let Some(stack) = spec.stack.as_deref().filter(|_| is_deploy) {
-        text = text.and(
-            advice!("to go back now, press Ctrl-C and run {command}" => stack_rollback(stack)),
-        );
+        text = text.and(advice!("with two replicas, none would wait"));
     }
     Some(text)
 }
@@ -191,7 +186,7 @@ impl<'a> Screen<'a> {
                 let line = start.update(self.client, &progress, is_terminal).await;
                 self.print_once(&line.filter(|_| !is_terminal).unwrap_or_default().into());
                 if start.is_stuck() {
-                    self.print_once(&outage(row, self.is_deploy).unwrap_or_default());
+                    self.print_once(&outage(row).unwrap_or_default());
                 }
                 self.starts.push(start);
             }

@@ -24,6 +24,12 @@ impl Cure {
         }
     }
 
+    /// Returns true if this is the cure's command.
+    #[must_use]
+    pub fn runs(&self, command: &Command) -> bool {
+        self.command == command.line
+    }
+
     /// Returns a cure without a command.
     pub fn by_hand(purpose: impl AsRef<str>) -> Self {
         Self {

@@ -215,8 +215,8 @@ impl Live {
     }
 
     async fn follow_log(&self) -> Option<()> {
-        if self.address.page == Page::Service {
-            logs::follow(self, self.address.name(), self.address.query.get("grep")).await?;
+        if matches!(self.address.page, Page::Service | Page::Stack) {
+            logs::follow(self, &self.address).await?;
         }
         pending().await
     }

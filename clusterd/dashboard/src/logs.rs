@@ -1,6 +1,7 @@
-//! The live log of a service.
+//! The live log of a service or a stack.
 
 use crate::live::{Live, RETRY};
+use crate::pages::{Address, Page};
 use crate::session::reason;
 use crate::view::text;
 use api::Streaming;
@@ -22,14 +23,14 @@ const BATCH_PAUSE: Duration = Duration::from_millis(50);
 const LINE_MAX: usize = 4 << 10;
 
 /// Sends the log until the managers refuse it for good. Returns `None` if the browser is gone.
-pub(crate) async fn follow(live: &Live, service: &str, grep: &str) -> Option<()> {
+pub(crate) async fn follow(live: &Live, address: &Address) -> Option<()> {
     let mut shown = String::new();
     loop {
-        let status = match open(live, service, grep).await {
+        let status = match open(live, address).await {
             Ok(records) => {
                 shown.clear();
                 live.send("log-start", "").await?;
-                forward(live, records).await?
+                forward(live, records, address.page).await?
             }
             Err(status) => status,
         };
@@ -51,9 +52,11 @@ pub(crate) async fn follow(live: &Live, service: &str, grep: &str) -> Option<()>
     }
 }
 
-async fn open(live: &Live, service: &str, grep: &str) -> Result<Streaming<LogRecord>, Status> {
+async fn open(live: &Live, address: &Address) -> Result<Streaming<LogRecord>, Status> {
+    let grep = address.query.get("grep");
     let request = LogsRequest {
-        target: service.to_owned(),
+        target: address.name().to_owned(),
+        is_stack: address.page == Page::Stack,
         follow: true,
         tail: Some(TAIL),
         grep: grep.to_owned(),
@@ -69,10 +72,10 @@ async fn open(live: &Live, service: &str, grep: &str) -> Result<Streaming<LogRec
 }
 
 /// Sends records until their stream ends, and returns the reason.
-async fn forward(live: &Live, records: Streaming<LogRecord>) -> Option<Status> {
+async fn forward(live: &Live, records: Streaming<LogRecord>, page: Page) -> Option<Status> {
     let mut batches = records.ready_chunks(BATCH);
     while let Some(batch) = batches.next().await {
-        let lines = html! { @for record in batch.iter().flatten() { (line(record)) } };
+        let lines = html! { @for record in batch.iter().flatten() { (line(record, page)) } };
         live.send("log", &lines.into_string()).await?;
         if let Some(status) = batch.into_iter().find_map(Result::err) {
             return Some(status);
@@ -86,7 +89,7 @@ fn notice(text: &str) -> Markup {
     html! { div.line.remark { (text) } }
 }
 
-pub(crate) fn line(record: &LogRecord) -> Markup {
+pub(crate) fn line(record: &LogRecord, page: Page) -> Markup {
     if !record.notice.is_empty() {
         return notice(&record.notice);
     }
@@ -95,7 +98,7 @@ pub(crate) fn line(record: &LogRecord) -> Markup {
     html! {
         div.line.stderr[record.stderr] {
             (text::clock(record.at_ns / 1_000_000))
-            span.source title=(record.task) { (slot) "@" (record.node) }
+            span.source title=(record.task) { @if page == Page::Stack { (record.task) } @else { (slot) "@" (record.node) } }
             span.text {
                 (without_controls(&String::from_utf8_lossy(shown)))
                 @if shown.len() < record.line.len() { "…" }
@@ -128,7 +131,7 @@ mod tests {
             line: bytes.into(),
             ..LogRecord::default()
         };
-        line(&record).into_string()
+        line(&record, Page::Service).into_string()
     }
 
     #[test]

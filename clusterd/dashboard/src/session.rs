@@ -133,18 +133,33 @@ impl Session {
         self.principal.may_call(method)
     }
 
-    /// Returns the cluster's name, or the start of its id if it has none.
+    /// Returns the cluster's name, or else the host name of its oldest node.
     pub async fn cluster_name(&self) -> Option<String> {
-        // `GetStatus` gives both to every user, but waits for managers that are silent.
+        // `GetStatus` gives the name to every user, but waits for managers that are silent.
         let mut client = self.dashboard.own_client(true);
         let reply = within(
             LEADER_BOUND,
             client.inspect_cluster(InspectClusterRequest {}),
         );
         let cluster = reply.await.ok()?.into_inner();
-        let id = api::convert::cluster_id(&cluster.id).ok()?.to_string();
-        let name = Some(cluster.spec?.name).filter(|name| !name.is_empty());
-        name.or_else(|| Some(format!("{id:.12}")))
+        let name = cluster.spec?.name;
+        if !name.is_empty() {
+            return Some(name);
+        }
+        let reply = within(
+            LEADER_BOUND,
+            client.list_nodes(api::proto::ListNodesRequest::default()),
+        );
+        let rows = reply.await.ok()?.into_inner().nodes;
+        let nodes = rows
+            .into_iter()
+            .filter_map(|row| api::model::Node::try_from(row.node?).ok());
+        Some(
+            nodes
+                .min_by_key(|node| node.meta.created_at)?
+                .description
+                .hostname,
+        )
     }
 
     /// Returns a client for reads.

@@ -29,7 +29,14 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
             is_destructive: true,
         },
         Verb::Rollback => rollback(session, &action).await?,
-        Verb::Release => release(session, &action).await?,
+        Verb::Release => {
+            if action.value.is_empty()
+                && let Some(number) = session.releases(&action.name).await?.rollback_to
+            {
+                action.value = number.to_string();
+            }
+            release(session, &action).await?
+        }
         Verb::Drain => drain(session, &action).await?,
         Verb::Activate => Question {
             label: "Activate",

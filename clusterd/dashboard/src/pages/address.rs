@@ -4,7 +4,7 @@ use crate::fields::{Fields, link};
 use std::time::Duration;
 
 /// Fields of the query that links to the same page keep.
-const KEPT: [&str; 6] = ["name", "run", "search", "span", "ended", "page"];
+const KEPT: [&str; 7] = ["name", "service", "run", "search", "span", "ended", "page"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Page {
@@ -88,9 +88,12 @@ impl Page {
             Self::Routes | Self::Volumes | Self::Run => Some(Duration::from_secs(3)),
             // It reads the repositories.
             Self::Volume => Some(Duration::from_secs(300)),
-            Self::Overview | Self::Service | Self::Node | Self::Route | Self::Events => {
-                Some(Duration::from_secs(10))
-            }
+            Self::Overview
+            | Self::Stack
+            | Self::Service
+            | Self::Node
+            | Self::Route
+            | Self::Events => Some(Duration::from_secs(10)),
             _ => None,
         }
     }

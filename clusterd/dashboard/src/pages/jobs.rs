@@ -46,7 +46,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
     };
     Ok(html! {
         (parts::title("Jobs"))
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         div.card id="jobs" {
             @if jobs.is_empty() {
                 (parts::empty("No jobs", "A service with `x-schedule` runs at set times, and one with `mode: replicated-job` runs once."))

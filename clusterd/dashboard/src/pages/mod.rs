@@ -68,7 +68,10 @@ pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Marku
         match address.page {
             Page::Run => source::detail(session, address).await,
             Page::Overview => Ok(routes::sites(session).await),
-            Page::Service | Page::Node | Page::Route => usage::detail(session, address).await,
+            Page::Stack => usage::of_stack(session, address).await,
+            Page::Service | Page::Node | Page::Route => {
+                usage::detail(session, address, address.name()).await
+            }
             Page::Volumes => volumes::detail(session, address).await,
             Page::Volume => volume::detail(session, address).await,
             Page::Routes => routes::detail(session, address).await,

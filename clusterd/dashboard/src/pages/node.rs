@@ -36,7 +36,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
     };
     Ok(html! {
         (parts::heading(Some(("Overview", Page::Overview.url_of(""))), hostname, &badges, &buttons))
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         @if session.principal.sees(None) { (parts::detail()) }
         (tasks::card(address, &own, &nodes))
         (parts::card("machine", "Machine", &machine(node, view.state().1)))

@@ -1,9 +1,10 @@
-//! The overview: what needs attention, then the nodes with their tasks.
+//! The overview: the stacks, what needs attention, and the nodes with their tasks.
 
 use super::Page;
 use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
+use crate::view::stacks::{self, StackView};
 use crate::view::{findings, services, tasks, text};
 use api::model::{Command, Finding, NodeDescription, NodeId, NodeState, Role};
 use api::proto::{Disk, HistoryRequest, HistorySeries, ListServicesRequest, ListTasksRequest};
@@ -30,13 +31,15 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
         by_node.entry(view.task.node).or_default().push(view);
     }
     let on = |node: Option<NodeId>| by_node.get(&node).map_or(&[][..], Vec::as_slice);
+    let stacks = stack_views(session, &services).await;
     Ok(html! {
         (parts::title("Overview"))
+        (stacks::card(&stacks))
         @if let Some(found) = &found {
             @if !session.is_stale && !found.iter().any(|finding| finding.needs_attention()) {
                 p.notice.good id="healthy" { "Nothing needs attention." }
             }
-            (findings::card(found))
+            (findings::card(session, found))
         } @else {
             (parts::notice(Tone::Warn, &format!("The leader runs an earlier version; {} shows what needs attention.", Command::status())))
         }
@@ -58,6 +61,26 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
             div.card id="first-step" { (parts::empty("No services yet", &format!("{} runs a Compose file.", Command::deploy_file()))) }
         }
     })
+}
+
+async fn stack_views<'a>(session: &Session, services: &'a [ServiceView]) -> Vec<StackView<'a>> {
+    let mut by_stack: BTreeMap<&str, Vec<&ServiceView>> = BTreeMap::new();
+    for view in services {
+        if let Some(stack) = &view.service.spec.stack {
+            by_stack.entry(stack).or_default().push(view);
+        }
+    }
+    let mut views = Vec::new();
+    for (name, services) in by_stack {
+        // A leader of an earlier version has no releases.
+        let history = session.releases(name).await.unwrap_or_default();
+        views.push(StackView {
+            name,
+            services,
+            newest: history.releases.into_iter().next(),
+        });
+    }
+    views
 }
 
 fn totals(nodes: &[NodeView], all: &[ServiceView]) -> Markup {

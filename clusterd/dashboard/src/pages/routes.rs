@@ -45,7 +45,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     };
     Ok(html! {
         (parts::heading(Some(("Routes", Page::Routes.url_of(""))), url, &html! {}, &links))
-        (findings::card(&found))
+        (findings::card(session, &found))
         (parts::detail())
     })
 }
@@ -102,7 +102,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
     let (shown, pager) = parts::paged(address, &reply.routes);
     let rows = html! { @for route in shown { (row(route)) } };
     Ok(html! {
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         div.card id="routes" {
             @if reply.routes.is_empty() {
                 (parts::empty("No routes", "`x-routes: [\"https://shop.example.com -> 80\"]` in a Compose file gives a service a URL."))

@@ -49,7 +49,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
     Ok(html! {
         (parts::heading(Some(parent), name, &badges, &buttons))
         section.card.insert id="unready" data-keep {}
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         @if let Some(status) = &service.update { (update(status, view.wanted, &own)) }
         (jobs::runs(service))
         (tasks::card(address, &own, &nodes))
@@ -85,7 +85,7 @@ fn update(status: &UpdateStatus, wanted: u32, own: &[TaskView]) -> Markup {
 }
 
 /// Returns the place of the log, which the script fills.
-fn log() -> Markup {
+pub(super) fn log() -> Markup {
     html! {
         section.card id="logs" data-keep {
             header {

@@ -66,6 +66,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         @if let Some(number) = history.rollback_to.filter(|_| may_roll_back && !is_back) {
             (releases::rollback(&format!("Roll back to release {number}"), name, number))
         }
+        a.button href="#logs" { "Log" }
         a.button href=(link("events", &[("search", name)])) { "Events" }
         @if session.may("DeployStack") { a.button href=(Page::Deploy.url_of(name)) { "Deploy again" } }
     };
@@ -73,10 +74,12 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     Ok(html! {
         (parts::heading(parent, name, &html! { span.tag { "stack" } }, &buttons))
         section.card.insert id="unready" data-keep {}
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         (parts::card("services", "Services", &services::table(&members.iter().collect::<Vec<_>>())))
         (tasks::card(address, &own, &nodes))
         (releases::card(name, &history, may_roll_back))
         @if let Some(source) = source { (source) }
+        (parts::detail())
+        (super::service::log())
     })
 }

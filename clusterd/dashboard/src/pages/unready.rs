@@ -46,7 +46,7 @@ pub(super) async fn card(session: &Session, address: &Address) -> Result<Markup,
                     p { (parts::prose(&progress.text)) }
                     @if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
                         small { "Last output of " (explaining(progress).map_or("", |(_, name)| name)) }
-                        div.output { div { @for record in &lines { (logs::line(record)) } } }
+                        div.output { div { @for record in &lines { (logs::line(record, super::Page::Service)) } } }
                     }
                 }
             }

@@ -1,11 +1,11 @@
-//! The charts of a route, a service or a node.
+//! The charts of a route, a stack, a service or a node.
 
 use super::{Address, Page, disk, requests};
 use crate::session::Session;
 use crate::view::chart::{self, Limit, Window};
 use crate::view::parts::{self, Tone};
 use crate::view::text;
-use api::proto::{HistoryRequest, RouteStatsRequest};
+use api::proto::{HistoryRequest, ListServicesRequest, RouteStatsRequest};
 use maud::{Markup, html};
 use tonic::{Code, Status};
 
@@ -13,7 +13,41 @@ use tonic::{Code, Status};
 const SPANS: [(&str, u32); 4] = [("15m", 900), ("1h", 3_600), ("1d", 86_400), ("7d", 604_800)];
 const POINTS_MAX: u32 = 120;
 
-pub(super) async fn detail(session: &Session, address: &Address) -> Result<Markup, Status> {
+/// Returns the charts of one service of a stack, with links to the others. At first, that is a service with a route.
+pub(super) async fn of_stack(session: &Session, address: &Address) -> Result<Markup, Status> {
+    let request = ListServicesRequest {
+        stack: Some(address.name().to_owned()),
+        ..ListServicesRequest::default()
+    };
+    let services = session.services(request).await?;
+    let specs = services.iter().map(|view| &view.service.spec);
+    let chosen = specs.clone().min_by_key(|spec| {
+        (
+            spec.name != address.query.get("service"),
+            spec.routes.is_empty(),
+            spec.job,
+        )
+    });
+    let Some(chosen) = chosen else {
+        return Ok(html! {});
+    };
+    let charts = detail(session, address, &chosen.name).await?;
+    Ok(html! {
+        nav.spans.choices aria-label="Service of the charts" {
+            @for spec in specs {
+                a href={ (address.url_with("service", &spec.name)) "#detail" } aria-current=[(spec.name == chosen.name).then_some("true")] { (spec.name) }
+            }
+        }
+        (charts)
+    })
+}
+
+/// Returns the charts of the route, service or node with this name.
+pub(super) async fn detail(
+    session: &Session,
+    address: &Address,
+    name: &str,
+) -> Result<Markup, Status> {
     let chosen = SPANS
         .into_iter()
         .find(|(name, _)| *name == address.query.get("span"));
@@ -23,10 +57,10 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         points_max: POINTS_MAX,
         ..HistoryRequest::default()
     };
-    let mut target = address.name().to_owned();
+    let mut target = name.to_owned();
     match address.page {
         Page::Node => request.node = std::mem::take(&mut target),
-        Page::Service => {
+        Page::Service | Page::Stack => {
             // The address may have the service's id.
             target = session.service(&target).await?.service.spec.name;
             request.service.clone_from(&target);
@@ -46,7 +80,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         {
             // The service has no route, or the leader runs an earlier release.
             Err(status)
-                if address.page == Page::Service
+                if address.page != Page::Route
                     && matches!(status.code(), Code::NotFound | Code::Unimplemented) =>
             {
                 None

@@ -31,7 +31,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
     Ok(html! {
         (parts::heading(Some(("Volumes", Page::Volumes.url_of(""))), name, &html! {}, &html! {}))
         @if let Ok(status) = restore { div id="restore" { (progress(status.get_ref())) } }
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         (parts::detail())
     })
 }

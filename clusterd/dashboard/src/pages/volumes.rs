@@ -73,7 +73,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         @for (copy, moving) in shown.iter().zip(&moves) { (row(copy, moving.as_ref(), &nodes, session.may("MoveVolume"))) }
     };
     Ok(html! {
-        (findings::card(&found.unwrap_or_default()))
+        (findings::card(session, &found.unwrap_or_default()))
         @for silent in &reply.silent {
             (parts::notice(Tone::Warn, &format!("The list may lack volumes of {}: {}", silent.hostname, silent.trouble)))
         }

@@ -6,5 +6,6 @@ pub mod layout;
 pub mod parts;
 pub mod releases;
 pub mod services;
+pub mod stacks;
 pub mod tasks;
 pub mod text;

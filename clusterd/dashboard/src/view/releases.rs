@@ -42,7 +42,7 @@ pub fn card(stack: &str, history: &ListReleasesReply, may_roll_back: bool) -> Ma
                     @if !release.reason.is_empty() { div.muted { (parts::prose(&release.reason)) } }
                     @for line in &release.aftermath { div.muted { (line) } }
                 }
-                td { @if may_roll_back && at > 0 { (rollback("Roll back", stack, release.number)) } }
+                td { @if may_roll_back && at > 0 && release.outcome() != ReleaseResult::Failed { (rollback("Roll back", stack, release.number)) } }
             }
         }
     };

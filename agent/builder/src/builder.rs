@@ -52,6 +52,9 @@ impl Builder {
         let root = scratch.path().join(CONTEXT_FOLDER);
         context::receive(body, &root)
             .map_err(|error| format!("can't read the build context: {error}"))?;
+        for folder in options.packed_folders() {
+            context::take_folder(&root, folder, scratch.path())?;
+        }
         let text = context::take_dockerfile(&root, &options.dockerfile)?;
         // Clients add a Dockerfile under such a name, which `docker` ends with a random number.
         if let Some(name) = options.dockerfile.strip_prefix(".dockerfile.") {
@@ -123,7 +126,7 @@ impl Prepared {
         let (workspace, options) = (&*self.workspace, &self.options);
         let _running = workspace.running.clone();
         let unpacked = self.unpacked.as_ref();
-        let unpacked = unpacked.map(|scratch| scratch.path().join(CONTEXT_FOLDER));
+        let unpacked = unpacked.map(|scratch| scratch.path());
         let built = self.commit(&Build {
             workspace,
             folders: Folders::new(workspace, host, options, self.ignore.as_ref(), unpacked),

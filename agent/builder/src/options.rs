@@ -60,6 +60,22 @@ impl Options {
         })
     }
 
+    /// Returns the client's folders that named contexts refer to.
+    fn named_folders(&self) -> impl Iterator<Item = &str> {
+        self.contexts.values().filter_map(|context| match context {
+            NamedContext::Folder(folder) => Some(folder.as_str()),
+            NamedContext::Image(_) | NamedContext::Built(_) => None,
+        })
+    }
+
+    /// Returns those that arrive in the archive of the build context, if there is one.
+    pub(crate) fn packed_folders(&self) -> impl Iterator<Item = &str> {
+        self.named_folders().filter(|folder| {
+            let number = folder.strip_prefix(dockerfile::PACKED_CONTEXT_PREFIX);
+            number.is_some_and(|number| number.parse::<usize>().is_ok())
+        })
+    }
+
     pub(crate) fn uses_cache(&self, stage: &str) -> bool {
         match &self.no_cache {
             NoCache::None => true,

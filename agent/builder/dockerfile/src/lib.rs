@@ -30,3 +30,6 @@ pub use parse::{Dockerfile, Instruction, parse};
 pub use plan::{Inputs, Origin, Plan, Stage};
 pub use settings::{Settings, apply_changes};
 pub use text::{clean_path, decode};
+
+/// Start of the name of a folder in a build's archive that is a context of its own. A number follows.
+pub const PACKED_CONTEXT_PREFIX: &str = ".build-context.";

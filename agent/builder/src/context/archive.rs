@@ -47,6 +47,16 @@ pub(crate) fn take_dockerfile(context: &Path, name: &str) -> Result<String> {
     Ok(dockerfile::decode(&text))
 }
 
+/// Moves a named context from the top of the build context into the folder `to`.
+pub(crate) fn take_folder(context: &Path, name: &str, to: &Path) -> Result<()> {
+    let path = context.join(name);
+    // A link would lead to the node's files.
+    if !path.symlink_metadata().is_ok_and(|meta| meta.is_dir()) {
+        return Err(format!("the build context has no folder {name}").into());
+    }
+    fs::rename(path, to.join(name)).map_err(Error::io("move", name))
+}
+
 /// Reads a small file, if it exists.
 pub(super) fn read(context: &Path, name: &str) -> Result<Option<Vec<u8>>> {
     let path = files::resolve(context, Path::new(name)).map_err(Error::io("read", name))?;

@@ -63,31 +63,36 @@ impl Fetched<'_> {
 }
 
 impl<'a> Folders<'a> {
-    /// `unpacked` is the root of a build context that has arrived as an archive.
+    /// `unpacked` has a folder for each context that has arrived in an archive.
     pub fn new(
         workspace: &'a Workspace,
         host: &'a dyn Host,
         options: &'a Options,
         ignore: Option<&'a Ignore>,
-        unpacked: Option<PathBuf>,
+        unpacked: Option<&Path>,
     ) -> Self {
-        let whole = unpacked.map(|root| Fetched {
-            folder: CONTEXT_FOLDER.into(),
-            paths: Vec::new(),
-            tree: Arc::new(Tree {
-                root,
-                version: None,
-                manifest: Manifest::default(),
-            }),
-            _lease: None,
-            _scratch: None,
-        });
+        let mut fetched = Vec::new();
+        if let Some(unpacked) = unpacked {
+            for folder in options.packed_folders().chain([CONTEXT_FOLDER]) {
+                fetched.push(Fetched {
+                    folder: folder.into(),
+                    paths: Vec::new(),
+                    tree: Arc::new(Tree {
+                        root: unpacked.join(folder),
+                        version: None,
+                        manifest: Manifest::default(),
+                    }),
+                    _lease: None,
+                    _scratch: None,
+                });
+            }
+        }
         Self {
             workspace,
             host,
             options,
             ignore,
-            fetched: Mutex::new(whole.into_iter().collect()),
+            fetched: Mutex::new(fetched),
         }
     }
 

@@ -17,5 +17,5 @@ mod manifest;
 mod tests;
 mod update;
 
-pub(crate) use archive::{receive, take_dockerfile};
+pub(crate) use archive::{receive, take_dockerfile, take_folder};
 pub(crate) use folders::{Folders, Tree, fetch_dockerfile};

@@ -2,6 +2,7 @@
 
 use crate::protocol::{ApiError, Request, Result, typed};
 use api::model::{ContainerSpec, HostEntry, Resources, Ulimit};
+use builder::NamedContext;
 use serde::{Deserialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 
@@ -69,8 +70,26 @@ pub(super) fn options(request: &Request) -> Result<builder::Options> {
             false => builder::NoCache::None,
         },
         scope: request.param("scope").unwrap_or_default().into(),
+        contexts: named_contexts(request)?,
         ..builder::Options::default()
     })
+}
+
+/// Returns the further contexts of `clusterctl deploy`.
+fn named_contexts(request: &Request) -> Result<BTreeMap<String, NamedContext>> {
+    let mut contexts = BTreeMap::new();
+    for (name, value) in json::<BTreeMap<String, String>>(request, "contexts")? {
+        let context = match value.split_once(':') {
+            Some(("folder", folder)) => Some(NamedContext::Folder(folder.into())),
+            Some(("image", image)) => Some(NamedContext::Image(image.into())),
+            Some(("built", id)) => id.parse().ok().map(NamedContext::Built),
+            _ => None,
+        };
+        let context = context
+            .ok_or_else(|| ApiError::invalid(format!("the build context {name:?} is invalid")))?;
+        contexts.insert(name, context);
+    }
+    Ok(contexts)
 }
 
 /// Returns true if the session has the Dockerfile and the context, instead of the body.

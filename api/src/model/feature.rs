@@ -129,6 +129,7 @@ impl StackSpec {
                 .map(|policy| Some(policy.newest_feature())),
         );
         features.push(Feature::TEMPLATES.used_if(has_template));
+        features.push(Feature::PARTIAL_DEPLOY.used_if(!self.only.is_empty()));
         newest(&features)
     }
 }

@@ -44,6 +44,25 @@ pub struct StackSpec {
     /// Policies by the volume's full name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, VolumePolicy>,
+    /// Full names of the services that the deploy changes; empty for all. The stack's other services stay as they are.
+    #[serde(skip)]
+    pub only: Vec<String>,
+}
+
+impl StackSpec {
+    /// Returns true if the deploy takes a service from the file.
+    #[must_use]
+    pub fn deploys(&self, service: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|name| name == service)
+    }
+
+    /// Returns the configurations that the deploy takes from the file.
+    pub fn deployed_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.services
+            .values()
+            .map(|service| &service.spec)
+            .filter(|spec| self.deploys(&spec.name))
+    }
 }
 
 /// A service of a stack, which refers to other objects by name.

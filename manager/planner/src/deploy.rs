@@ -8,6 +8,7 @@
 mod changes;
 mod dependents;
 mod hidden;
+mod partial;
 mod payloads;
 mod policies;
 mod ports;
@@ -219,6 +220,7 @@ fn build(
     let mut plan = Plan::new(state, at, is_new);
     plan.resumes = true;
     plan.watch = watch::of_file(spec);
+    let spec = &*partial::completed(state, spec)?;
     plan.stack(spec);
     plan.removals(spec, !is_new);
     plan.find_failing_over(spec);
@@ -231,7 +233,11 @@ fn build(
     let mut services: Vec<_> = spec.services.iter().collect();
     services.sort_by_key(|(_, service)| service.addresses.is_empty());
     for (name, service) in services {
-        plan.service(name, service, &ids, &mut new_id);
+        if spec.deploys(name) {
+            plan.service(name, service, &ids, &mut new_id);
+        } else {
+            plan.reply.unchanged.push(format!("service {name}"));
+        }
     }
     plan.restart_dependents(state, spec);
     plan.policies(state, spec);

@@ -37,8 +37,7 @@ impl<'a> Resolved<'a> {
                 *policy = PullPolicy::Always;
             }
         }
-        let specs = pulling.services.values().map(|service| &service.spec);
-        let pins = images::resolve(control, specs.collect()).await;
+        let pins = images::resolve(control, pulling.deployed_specs().collect()).await;
         Self {
             stack,
             pulling,
@@ -111,6 +110,9 @@ impl<'a> Resolved<'a> {
         let mut unchecked = Vec::new();
         for (service, asked) in pinned.services.values().zip(self.pulling.services.values()) {
             let (spec, policy) = (&service.spec, asked.spec.template.container.pull_policy);
+            if !pinned.deploys(&spec.name) {
+                continue;
+            }
             let container = &spec.template.container;
             let image = container.image.as_str();
             let is_pulled = container

@@ -185,11 +185,7 @@ fn for_level(control: &Control, level: u32, mut reply: DeployStackReply) -> Depl
 }
 
 async fn check_ports(control: &Control, stack: &StackSpec) -> Result<(), Refusal> {
-    let specs: Vec<_> = stack
-        .services
-        .values()
-        .map(|service| &service.spec)
-        .collect();
+    let specs: Vec<_> = stack.deployed_specs().collect();
     super::route_ports::check_route_ports(control, &specs, Some(&stack.name)).await
 }
 

@@ -51,11 +51,14 @@ pub fn changes(
         .chain(payloads)
         .filter(|name| !listed.contains(name))
         .collect();
-    changes.extend(
-        unused
-            .iter()
-            .map(|name| change(before, after, Action::Removed, name)),
-    );
+    // The reply of a partial deploy lacks the objects of the other services.
+    if spec.only.is_empty() {
+        changes.extend(
+            unused
+                .iter()
+                .map(|name| change(before, after, Action::Removed, name)),
+        );
+    }
     for change in changes.iter_mut().filter(|_| !show_values) {
         let marks = [before, after].map(|state| {
             let service = state.service_by_name(&change.name);

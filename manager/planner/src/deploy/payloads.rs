@@ -27,7 +27,12 @@ impl Plan {
         new_id: &mut impl FnMut() -> u128,
     ) -> BTreeMap<PayloadKey, PayloadId> {
         let mut ids = BTreeMap::new();
-        let used: BTreeSet<PayloadKey> = spec.services.values().flat_map(used_by).collect();
+        let used: BTreeSet<PayloadKey> = spec
+            .services
+            .values()
+            .filter(|service| spec.deploys(&service.spec.name))
+            .flat_map(used_by)
+            .collect();
         for key in spec
             .external_payloads
             .iter()

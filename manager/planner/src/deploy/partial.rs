@@ -1,0 +1,76 @@
+//! `deploy --only`: takes some services from the file, and the rest of the stack from the cluster.
+
+use crate::refusal::Refusal;
+use api::message;
+use api::model::{MountSource, StackService, StackSpec};
+use api::state::State;
+use std::borrow::Cow;
+
+/// Returns the whole stack as the deploy leaves it.
+///
+/// # Errors
+/// If a chosen service needs one that the stack would lack.
+pub(super) fn completed<'a>(
+    state: &State,
+    file: &'a StackSpec,
+) -> Result<Cow<'a, StackSpec>, Refusal> {
+    if file.only.is_empty() {
+        return Ok(Cow::Borrowed(file));
+    }
+    if let Some(unknown) = file
+        .only
+        .iter()
+        .find(|name| !file.services.contains_key(*name))
+    {
+        return Err(Refusal::invalid(format!(
+            "the file has no service {unknown:?}"
+        )));
+    }
+    let mut stack = file.clone();
+    stack.services.retain(|name, _| file.deploys(name));
+    stack.volumes.retain(|volume, _| is_mounted(file, volume));
+    stack.policies.retain(|volume, _| is_mounted(file, volume));
+
+    for service in state
+        .services_of_stack(&file.name)
+        .filter(|service| state.stays(service))
+    {
+        stack
+            .services
+            .entry(service.spec.name.clone())
+            .or_insert_with(|| StackService {
+                spec: service.spec.clone(),
+                ..StackService::default()
+            });
+    }
+    if let Some(present) = state.stacks().get(file.name.as_str()) {
+        for volume in &present.volumes {
+            stack.volumes.entry(volume.clone()).or_default();
+        }
+        let mut others = present.policies.clone();
+        others.retain(|volume, _| !is_mounted(file, volume));
+        stack.policies.extend(others);
+    }
+
+    for spec in file.deployed_specs() {
+        if let Some(needed) = spec
+            .depends_on
+            .iter()
+            .find(|on| !stack.services.contains_key(&on.service))
+        {
+            return Err(Refusal::first(message!(
+                "service {} depends on {}, which is not deployed", spec.name, needed.service;
+                "add --only {}, or leave --only out", needed.service
+            )));
+        }
+    }
+    Ok(Cow::Owned(stack))
+}
+
+/// Returns true if a chosen service mounts a volume.
+fn is_mounted(file: &StackSpec, volume: &str) -> bool {
+    let mut mounts = file
+        .deployed_specs()
+        .flat_map(|spec| &spec.template.container.mounts);
+    mounts.any(|mount| matches!(&mount.source, MountSource::Volume(name) if name == volume))
+}

@@ -85,6 +85,10 @@ pub fn json<T: Serialize>(value: &T) -> Result<()> {
 /// # Errors
 /// If stdout can't be written.
 pub fn line(text: impl std::fmt::Display) -> Result<()> {
+    if crate::screen::has_json_result() {
+        crate::screen::print(text);
+        return Ok(());
+    }
     crate::screen::flush();
     let mut text = text.to_string();
     // Sentences are for people. Other lines are values, which a line break would spoil.

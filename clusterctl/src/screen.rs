@@ -18,6 +18,8 @@ static RUN: Mutex<Run> = Mutex::new(Run {
     first: String::new(),
     others: Vec::new(),
 });
+/// The warnings so far, if the command has a result in JSON.
+static WARNINGS: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
 /// Longer lines are hard to read, even if the terminal is wider.
 const COLUMNS_MAX: usize = 120;
 /// Labels with the parameters of their colours.
@@ -50,7 +52,9 @@ impl Run {
         let is_alike =
             own.len() == other.len() && differing.len() * 4 <= own.len() && !text.starts_with(' ');
         let word = differing.first().filter(|_| is_alike)?.0;
-        Some(word.trim_end_matches([':', ',', ';']).into())
+        let object = word.trim_end_matches([':', ',', ';']).to_owned();
+        // A second remark about one object has another fact.
+        (!self.others.contains(&object)).then_some(object)
     }
 }
 
@@ -96,6 +100,31 @@ pub fn is_brief() -> bool {
     stdout().is_terminal() && stderr().is_terminal() && !is_verbose()
 }
 
+/// Keeps standard output free for a result in JSON, and begins to collect the warnings for it.
+pub fn prepare_json_result() {
+    WARNINGS.get_or_init(Mutex::default);
+}
+
+/// Returns true after [`prepare_json_result`].
+pub fn has_json_result() -> bool {
+    WARNINGS.get().is_some()
+}
+
+/// Returns the warnings since [`prepare_json_result`].
+pub fn warnings() -> Vec<String> {
+    WARNINGS.get().map_or_else(Vec::new, |list| {
+        list.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    })
+}
+
+fn collect(warning: &Message) {
+    if let Some(list) = WARNINGS.get() {
+        list.lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(warning.as_str().to_owned());
+    }
+}
+
 /// Prints a text on stderr as it is.
 pub fn print(text: impl std::fmt::Display) {
     flush();
@@ -110,6 +139,9 @@ fn write(text: impl std::fmt::Display) {
 /// Prints a remark on stderr. Of many that are alike, a terminal gets two, and the objects of the others.
 pub fn remark(remark: impl Into<Message>) {
     let remark = remark.into();
+    if remark.is_warning() {
+        collect(&remark);
+    }
     let text = remark.to_string();
     show(&text, || match remark.is_warning() {
         true => divide(Severity::Warning.label(), &remark),
@@ -117,9 +149,19 @@ pub fn remark(remark: impl Into<Message>) {
     });
 }
 
+/// Prints a remark that is no progress. On a terminal, it has the label and the layout of a finding.
+pub fn note(note: impl Into<Message>) {
+    let note = note.into();
+    if note.is_warning() {
+        return remark(note);
+    }
+    show(note.as_str(), || divide(Severity::Note.label(), &note));
+}
+
 /// Prints a warning of this program itself, which a pipe gets with a label in small letters.
 pub fn warn(warning: impl Into<Message>) {
     let warning = warning.into();
+    collect(&warning);
     show(&format!("warning: {warning}"), || {
         divide(Severity::Warning.label(), &warning)
     });

@@ -79,7 +79,7 @@ pub(super) fn add_default(
                 warn(Lack::Line, line, format!("ignored: {problem}"));
             }
             for (line, name) in read.unset.drain(..) {
-                warn(Lack::Variable, line, crate::error::unset(&name));
+                warn(Lack::Variable, line, crate::error::unset_in_file(&name));
             }
             insert(read, variables);
         }

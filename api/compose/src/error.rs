@@ -39,12 +39,17 @@ pub struct Warning {
 }
 
 /// Part of the files that a stack is deployed without. A deploy that nobody watches fails instead.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lack {
     /// The value of a variable.
     Variable,
     /// The build of an image.
-    Build,
+    Build {
+        /// Name of the image that would run instead.
+        image: String,
+        /// The project has the Dockerfile, so its user expects a build.
+        has_sources: bool,
+    },
     /// A line that is ignored by mistake.
     Line,
 }
@@ -52,6 +57,14 @@ pub enum Lack {
 /// Returns the warning about a variable without a value.
 pub(crate) fn unset(name: &str) -> String {
     format!("the variable {name} is not set and defaults to an empty string")
+}
+
+/// Returns the same warning for an env file, in which a `$` is often part of a password.
+pub(crate) fn unset_in_file(name: &str) -> String {
+    format!(
+        "{}; if the $ is part of the value, put the value in single quotes",
+        unset(name)
+    )
 }
 
 fn place(f: &mut fmt::Formatter<'_>, file: &Path, at: Option<Position>, path: &str) -> fmt::Result {

@@ -52,6 +52,7 @@ pub use api::yaml::Position;
 pub use dotenv::{EnvFile, Variable};
 pub use error::{ComposeError, Lack, Warning};
 pub use service::build::Build;
+pub use service::build_contexts::BuildContext;
 
 use api::model::StackSpec;
 use field::Report;

@@ -242,7 +242,7 @@ impl<'a, 'r, 'f> Loader<'a, 'r, 'f> {
                     crate::Lack::Variable,
                     at(line),
                     "",
-                    crate::error::unset(&name),
+                    crate::error::unset_in_file(&name),
                 );
             }
         }

@@ -72,7 +72,7 @@ pub struct Args {
     progress: Option<String>,
     /// Build context: the folder with the files that COPY and ADD can use
     #[arg(value_name = "FOLDER")]
-    context: PathBuf,
+    pub context: PathBuf,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
@@ -88,6 +88,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .transpose()
             .context("can't read the Dockerfile from standard input")?,
         context: args.context,
+        contexts: BTreeMap::new(),
         args: arguments(&args.build_arg),
         labels: pairs(&args.label, |_| Some(String::new())),
         target: args.target,
@@ -131,7 +132,11 @@ fn archive(build: &Build) -> Result<context::Archive> {
     );
     // Reports a mistake before a large context is sent.
     dockerfile::parse(&dockerfile::decode(&dockerfile)).with_context(|| path.to_string())?;
-    context::Archive::new(&build.context, &build.dockerfile, dockerfile)
+    let mut archive = context::Archive::new(&build.context, &build.dockerfile, dockerfile)?;
+    for (name, context) in &build.contexts {
+        archive.add_context(name, context)?;
+    }
+    Ok(archive)
 }
 
 /// Writes all files that a build would send, without their times and owners.
@@ -147,7 +152,7 @@ pub fn write_inputs(build: &Build, out: &mut dyn std::io::Write) -> Result<()> {
 /// # Errors
 /// If its Dockerfile or its `.dockerignore` can't be read.
 pub fn sends(build: &Build, path: &str) -> Result<bool> {
-    let ignore = archive(build)?.ignore;
+    let ignore = archive(build)?.main.ignore;
     Ok(!ignore.excludes(path) || ignore.may_include_below(path))
 }
 
@@ -194,6 +199,7 @@ pub async fn send(
     let request = (limits.iter())
         .fold(request, |request, (key, value)| request.query(key, value))
         .query("dockerfile", &archive.dockerfile_name)
+        .query("contexts", json!(archive.contexts))
         .query("buildargs", json!(build.args))
         .query("labels", json!(build.labels))
         .query("nocache", build.no_cache)

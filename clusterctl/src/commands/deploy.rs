@@ -1,10 +1,13 @@
 //! `clusterctl deploy` (and `clusterctl stack deploy`)
 
 mod archives;
+mod builds;
 pub mod check;
 mod checkout;
 pub mod files;
 pub mod notices;
+mod only;
+mod outcome;
 mod overrides;
 pub mod plan;
 mod project;
@@ -16,14 +19,15 @@ use crate::client::Client;
 use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::screen;
-use anyhow::{Context, Result, bail};
-use api::message;
-use api::model::{DEPLOY_BUILD_LABEL, ReleaseResult};
+use anyhow::{Result, bail};
+use api::model::{Feature, ReleaseResult};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseRow,
 };
+use api::{message, warning};
 use checkout::Checkout;
 use notices::Notices;
+use outcome::Outcome;
 use report::Report;
 
 /// Deploy a new stack from Compose files, or update an existing stack
@@ -39,6 +43,7 @@ Examples:
   clusterctl deploy -m 'Add the checkout page' -c flask-redis.yml shop
   clusterctl deploy --pull -c flask-redis.yml shop
   clusterctl deploy --no-cache --build-arg VERSION=3.13
+  clusterctl deploy --only worker
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
 pub struct Args {
@@ -53,9 +58,12 @@ pub struct Args {
     /// Check the files without connecting to clusterd
     #[arg(long, group = "dry_run")]
     check: bool,
-    /// Format of the output of --plan or --check
-    #[arg(long, value_enum, value_name = "FORMAT", requires = "dry_run")]
+    /// Format of the result
+    #[arg(long, value_enum, value_name = "FORMAT")]
     format: Option<Format>,
+    /// Deploy only this service and the jobs that it waits for, and leave the others as they are; may be repeated
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',', conflicts_with_all = ["check", "checkout"])]
+    only: Vec<String>,
     /// Describe the release, for `clusterctl stack history`
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
@@ -112,14 +120,24 @@ impl Args {
 }
 
 pub async fn run(client: &Client, mut args: Args) -> Result<()> {
+    let mut outcome = Outcome::default();
     let Some(stack) = args.stack.clone().filter(|_| args.checkout) else {
-        return deploy(client, args, None).await;
+        let has_json = args.format == Some(Format::Json);
+        if has_json {
+            screen::prepare_json_result();
+        }
+        let is_plan = args.plan;
+        let deployed = deploy(client, args, None, &mut outcome).await;
+        if has_json && !is_plan {
+            outcome.print(client, deployed.as_ref().err()).await?;
+        }
+        return deployed;
     };
     args.timeout.default = Some(checkout::TASKS_TIMEOUT);
     let checkout = Checkout::read(stack.clone());
     let deployed = match &checkout {
         Err(error) => Err(anyhow::anyhow!("{error:#}")),
-        Ok(checkout) => deploy(client, args, Some(checkout)).await,
+        Ok(checkout) => deploy(client, args, Some(checkout), &mut outcome).await,
     };
     // The leader adds the reason to the run's output.
     let error = deployed.as_ref().err();
@@ -131,16 +149,22 @@ pub async fn run(client: &Client, mut args: Args) -> Result<()> {
     Ok(())
 }
 
-async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Result<()> {
+async fn deploy(
+    client: &Client,
+    args: Args,
+    checkout: Option<&Checkout>,
+    outcome: &mut Outcome,
+) -> Result<()> {
     let files::Stack {
         name,
         own_name,
         read,
-        builds,
+        mut builds,
         files,
         has_default_files,
         override_warning,
     } = args.files.read(args.stack, None, checkout)?;
+    outcome.stack = Some(name.clone());
     if has_default_files {
         let names: Vec<String> = files
             .iter()
@@ -173,16 +197,27 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         true => Notices::default(),
         false => Notices::of_stack(client, &name).await,
     };
-    for warning in warnings {
-        checkout.map(|it| it.refuse(&warning)).transpose()?;
-        notices.warn(&warning.to_string());
+    spec.only = only::services(&spec, &args.only)?;
+    for warning in &warnings {
+        checkout.map(|it| it.refuse(warning)).transpose()?;
+        if !args.no_build {
+            builds::refuse_old_image(client, &spec, warning).await?;
+        }
+    }
+    for warning in check::warning_texts(&warnings) {
+        notices.warn(&warning);
+    }
+    if args.no_build {
+        builds.clear();
+    }
+    if builds.iter().any(|build| !build.contexts.is_empty()) {
+        super::level::require(client, Some(Feature::BUILD_CONTEXTS)).await?;
     }
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
     super::level::require(client, spec.newest_feature()).await?;
     let mut project = project::Project::read(client, &mut spec, checkout).await?;
-    let is_built =
-        |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
+    let is_built = |image: &String| builds.iter().any(|build| build.tags.contains(image));
     let (built, mut pull): (Vec<_>, Vec<_>) = (spec.services.keys().cloned())
         .partition(|name| is_built(&spec.services[name].spec.template.container.image));
     pull.retain(|_| args.pull);
@@ -200,35 +235,31 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         if !args.show_values {
             planned.hide_unchecked_values();
         }
-        if !builds.is_empty() && !args.no_build {
+        for note in project.notes.iter().chain(&planned.remarks()) {
+            screen::note(note);
+        }
+        plan::show_for_stack(&name, &planned.changes, args.format.unwrap_or_default())?;
+        if !builds.is_empty() {
             screen::remark(
-                "The plan uses the existing images: those with build: may change in the deploy.",
+                "The plan builds no image. If you have edited the code, the deploy also updates the services with build:.",
             );
         }
-        for note in project.notes.iter().chain(&planned.remarks()) {
-            screen::remark(note);
-        }
-        return plan::show(&planned.changes, args.format.unwrap_or_default());
+        return Ok(());
     }
-    checkout
-        .map(|_| Checkout::refuse_chains(&builds))
-        .transpose()?;
-    for mut image in builds.into_iter().filter(|_| !args.no_build) {
+    for image in &mut builds {
         image.no_cache |= args.no_cache;
         image.args.extend(build::arguments(&args.build_arg));
-        if let Some(checkout) = checkout {
+    }
+    if let Some(checkout) = checkout {
+        Checkout::refuse_chains(&builds)?;
+        for mut image in builds {
             image.pull |= args.pull;
             checkout.build(client, image, &mut spec).await?;
-            continue;
         }
-        let label = (DEPLOY_BUILD_LABEL.into(), image.tags.join(" "));
-        image.labels.extend([label]);
-        let names = output::join(&image.tags);
-        screen::remark(format!("building image {names}"));
-        let built = build::send(&client.engine(None), &image, false, &[]).await;
-        built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
+        checkout.refuse_mounts(&spec)?;
+    } else {
+        builds::run(client, &spec, &builds).await?;
     }
-    checkout.map(|it| it.refuse_mounts(&spec)).transpose()?;
     project.upload(client).await?;
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
@@ -243,6 +274,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     let report = Report::begin(client, &name).await;
     let done = client.control().deploy_stack(request).await?.into_inner();
     checkout.inspect(|it| it.is_deployed.set(true));
+    outcome.accept(&done);
     report.changes(&done, &project.notes, notices).await;
     let filter = ListServicesRequest {
         stack: Some(name.clone()),
@@ -259,7 +291,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         return output::line(format!("Stack {name} is being deployed."));
     }
     wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
-    note_slot_data(client, &name, done.notes.clone()).await;
+    print_task_notes(client, &name, &done).await;
     archives::wait(client, &spec).await?;
     let verb = if args.wait_jobs {
         "run or have completed"
@@ -294,7 +326,7 @@ async fn check_second_copy(client: &Client, spec: &api::model::StackSpec, own: &
     if is_service && twins.contains(&own) {
         bail!(message!(
             "{name} is a service, but deploy takes the name of a stack; this would start a second copy of stack {own} on empty volumes";
-            "leave the name out to update stack {own}, whose unchanged services keep running";
+            "leave the name out to update stack {own}, or use --only {name} for that service alone";
             "for a second copy, set COMPOSE_PROJECT_NAME={name}"
         ));
     }
@@ -336,8 +368,10 @@ pub(super) async fn wait_for_stack(
     Ok(())
 }
 
-/// Names the volumes of the tasks' images, which only their nodes have read. Leaves out remarks that were `printed`.
-async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) {
+/// Prints what only the tasks' nodes have found: the volumes of images, and problems with the files of changed services.
+async fn print_task_notes(client: &Client, stack: &str, done: &DeployStackReply) {
+    let mut printed = done.notes.clone();
+    let unchanged = outcome::services(&done.unchanged);
     let request = ListTasksRequest {
         stack: Some(stack.to_owned()),
         running_only: true,
@@ -354,10 +388,21 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
         .into_iter()
         .filter_map(|row| row.task)
     {
-        for target in task.status.unwrap_or_default().slot_data {
+        let status = task.status.unwrap_or_default();
+        for text in status.file_warnings {
+            if !unchanged.contains(&task.service_name) && !printed.contains(&text) {
+                screen::remark(warning!(
+                    "service {}: {}",
+                    task.service_name,
+                    api::text::inert(&text)
+                ));
+                printed.push(text);
+            }
+        }
+        for target in status.slot_data {
             let note = api::model::slot_data_note(&task.service_name, &target);
             if !printed.contains(&note) {
-                screen::remark(&note);
+                screen::note(&note);
                 printed.push(note);
             }
         }

@@ -1,5 +1,6 @@
 //! `build:`, the source of a service's image. The caller builds it before it deploys the stack.
 
+use super::build_contexts::{self, BuildContext};
 use super::{Scope, hosts, image};
 use crate::field::{Field, Report};
 use crate::{Lack, labels, paths};
@@ -15,6 +16,8 @@ pub struct Build {
     pub tags: Vec<String>,
     /// Absolute path of the build context.
     pub context: PathBuf,
+    /// Further contexts, by their names in the Dockerfile.
+    pub contexts: BTreeMap<String, BuildContext>,
     /// Absolute path of the Dockerfile.
     pub dockerfile: PathBuf,
     /// Text that replaces the Dockerfile.
@@ -54,8 +57,8 @@ impl Build {
     }
 }
 
-/// Reads `build:`, and names the image if the service doesn't. If the image can't be built, a service with `image` runs
-/// that image: many projects publish their Compose file without the sources.
+/// Reads `build:`, and names the image if the service doesn't. If the image can't be built, a service with `image` only gets
+/// a warning: many projects publish their Compose file without the sources.
 pub(super) fn read(
     scope: &Scope<'_, '_>,
     service: &Field<'_>,
@@ -70,30 +73,49 @@ pub(super) fn read(
             report.refuse_with(key, problem, "add image: NAME");
         }
     }
-    let is_pulled = container.pull_policy == PullPolicy::Always || container.image.contains('@');
-    let build = if container.pull_policy == PullPolicy::Always {
-        Err("pull_policy asks for the image of a registry".into())
+    let reason = if container.pull_policy == PullPolicy::Always {
+        "pull_policy asks for the image of a registry".to_owned()
     } else if container.image.contains('@') {
-        Err("its name has a digest".into())
+        "its name has a digest".to_owned()
     } else {
-        settings(scope, key, container, report)
-    };
-    match build {
-        Ok(build) => return Some(build),
-        Err(reason) if has_image => {
-            let text = format!("the image is not built: {reason}");
-            match is_pulled {
-                true => report.warn(key, text),
-                false => report.lacks(Lack::Build, key.at, &key.path, text),
+        match settings(scope, key, container, report) {
+            Ok(build) => return Some(build),
+            Err(Obstacle {
+                reason,
+                has_sources,
+            }) if has_image => {
+                let lack = Lack::Build {
+                    image: container.image.clone(),
+                    has_sources,
+                };
+                report.lacks(
+                    lack,
+                    key.at,
+                    &key.path,
+                    format!("the image is not built: {reason}"),
+                );
+                return None;
             }
+            Err(obstacle) => obstacle.reason,
         }
-        Err(reason) => report.refuse_with(
+    };
+    if has_image {
+        report.warn(key, format!("the image is not built: {reason}"));
+    } else {
+        report.refuse_with(
             key,
             format!("the image can't be built: {reason}"),
             "correct that, or name an existing image with image: NAME",
-        ),
+        );
     }
     None
+}
+
+/// Reason why an image can't be built.
+struct Obstacle {
+    reason: String,
+    /// The project has the Dockerfile.
+    has_sources: bool,
 }
 
 /// Returns the build, or the reason why there can't be one.
@@ -102,7 +124,7 @@ fn settings(
     field: &Field<'_>,
     container: &ContainerSpec,
     report: &mut Report<'_>,
-) -> Result<Build, String> {
+) -> Result<Build, Obstacle> {
     let mut build = Build {
         tags: vec![container.image.clone()],
         platform: container.platform.clone(),
@@ -114,6 +136,7 @@ fn settings(
     } else {
         context = field.text(report, "a folder, or a mapping with context");
     }
+    let mut unsupported = None;
     for key in keys.iter().filter(|key| !key.is_off()) {
         match key.key {
             "context" => context = key.text(report, "a folder"),
@@ -124,7 +147,14 @@ fn settings(
             "labels" => build.labels = labels::read(report, key),
             "no_cache" => build.no_cache = key.flag(report).unwrap_or_default(),
             "pull" => build.pull = key.flag(report).unwrap_or_default(),
-            "secrets" => build.secrets = secrets(scope, key, report)?,
+            "secrets" => match secrets(scope, key, report) {
+                Ok(secrets) => build.secrets = secrets,
+                Err(reason) => unsupported = Some(reason),
+            },
+            "additional_contexts" => match build_contexts::read(scope, key, report) {
+                Ok(contexts) => build.contexts = contexts,
+                Err(reason) => unsupported = Some(reason),
+            },
             "args" => {
                 for (item, name, value) in key.pairs(report, "arguments") {
                     match value.or_else(|| (scope.input.env)(&name)) {
@@ -156,12 +186,15 @@ fn settings(
             }
             "platforms" => report.warn(key, "ignored: the image is built for the node's platform"),
             other if other.starts_with("x-") => {}
-            other => return Err(format!("the key {} is not supported", shorten(other))),
+            other => unsupported = Some(format!("the key {} is not supported", shorten(other))),
         }
     }
     let context = context.unwrap_or(".");
     if paths::is_url(context) {
-        return Err("the context is a URL, not a folder".into());
+        return Err(Obstacle {
+            reason: "the context is a URL, not a folder".into(),
+            has_sources: false,
+        });
     }
     build.context = paths::simplify(&scope.input.base_dir.join(context));
     build.dockerfile = build.context.join(dockerfile.unwrap_or("Dockerfile"));
@@ -169,12 +202,24 @@ fn settings(
         && let Err(error) = (scope.input.read_file)(&build.dockerfile, 0)
     {
         let path = build.dockerfile.display();
-        return Err(match error.kind() {
-            std::io::ErrorKind::NotFound => format!("there is no {path}"),
-            _ => format!("can't read {path}: {error}"),
+        let has_sources = error.kind() != std::io::ErrorKind::NotFound;
+        let reason = if has_sources {
+            format!("can't read {path}: {error}")
+        } else {
+            format!("there is no {path}")
+        };
+        return Err(Obstacle {
+            reason: unsupported.unwrap_or(reason),
+            has_sources,
         });
     }
-    Ok(build)
+    match unsupported {
+        Some(reason) => Err(Obstacle {
+            reason,
+            has_sources: true,
+        }),
+        None => Ok(build),
+    }
 }
 
 fn secrets(

@@ -1,6 +1,7 @@
 //! Reads `services:`. Each module reads the keys of one topic.
 
 pub(super) mod build;
+pub(super) mod build_contexts;
 mod command;
 pub(super) mod depends_on;
 pub(super) mod deploy;

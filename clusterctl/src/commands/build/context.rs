@@ -1,16 +1,20 @@
 //! Packs a build context, without the files that `.dockerignore` excludes.
 
-use anyhow::{Context, Result, anyhow};
-use dockerfile::Ignore;
-use std::collections::BTreeSet;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use compose::BuildContext;
+use dockerfile::{Ignore, PACKED_CONTEXT_PREFIX};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 pub struct Archive {
-    root: PathBuf,
-    pub ignore: Ignore,
+    pub main: Folder,
+    /// Named contexts, by their folders in the archive. The node moves them out of the build context.
+    further: BTreeMap<String, Folder>,
+    /// The parameter `contexts` of the request.
+    pub contexts: BTreeMap<String, String>,
     pub dockerfile: Vec<u8>,
     /// Name of the Dockerfile in the archive. The node removes such a file from the context.
     pub dockerfile_name: String,
@@ -18,23 +22,35 @@ pub struct Archive {
 
 impl Archive {
     pub fn new(root: &Path, dockerfile_path: &Path, dockerfile: Vec<u8>) -> Result<Self> {
-        let files = [
-            dockerfile_path.with_added_extension("dockerignore"),
-            root.join(".dockerignore"),
-        ];
-        let mut ignore = Ignore::default();
-        if let Some(path) = files.iter().find(|path| path.exists()) {
-            let rules = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
-            ignore = Ignore::parse(&rules)
-                .map_err(|problem| anyhow!("{}: {problem}", path.display()))?;
-        }
         let name = dockerfile_path.file_name().unwrap_or_default();
         Ok(Self {
-            root: root.into(),
-            ignore,
+            main: Folder::new(root, Some(dockerfile_path))?,
+            further: BTreeMap::new(),
+            contexts: BTreeMap::new(),
             dockerfile,
             dockerfile_name: format!(".dockerfile.{}", name.display()),
         })
+    }
+
+    /// Adds a named context.
+    pub fn add_context(&mut self, name: &str, context: &BuildContext) -> Result<()> {
+        let value = match context {
+            BuildContext::Folder(root) => {
+                let packed = format!("{PACKED_CONTEXT_PREFIX}{}", self.further.len());
+                self.further
+                    .insert(packed.clone(), Folder::new(root, None)?);
+                format!("folder:{packed}")
+            }
+            BuildContext::Image(image) => format!("image:{image}"),
+            BuildContext::Built(id) => format!("built:{id}"),
+            BuildContext::Service(service) => {
+                bail!(
+                    "a commit can't use the image of {service} as a context; use stages of one Dockerfile"
+                )
+            }
+        };
+        self.contexts.insert(name.to_owned(), value);
+        Ok(())
     }
 
     /// Writes the tar archive. Links stay links; sockets and devices are left out.
@@ -43,6 +59,57 @@ impl Archive {
         tar.mode(mode);
         tar.follow_symlinks(false);
         tar.sparse(false);
+        self.main.append_to(&mut tar, Path::new(""))?;
+        for (name, folder) in &self.further {
+            tar.append_dir(name, &folder.root)?;
+            folder.append_to(&mut tar, Path::new(name))?;
+        }
+        // Comes last, so that the node can't build from a part of the context.
+        let mut header = tar::Header::new_gnu();
+        header.set_size(self.dockerfile.len() as u64);
+        header.set_mode(0o600);
+        tar.append_data(
+            &mut header,
+            &self.dockerfile_name,
+            self.dockerfile.as_slice(),
+        )?;
+        tar.finish()
+    }
+}
+
+/// A folder with the rules of its `.dockerignore`.
+pub struct Folder {
+    root: PathBuf,
+    pub ignore: Ignore,
+}
+
+impl Folder {
+    /// Reads the rules. Those beside a Dockerfile replace the folder's.
+    fn new(root: &Path, dockerfile: Option<&Path>) -> Result<Self> {
+        ensure!(
+            root.is_dir(),
+            "the build context {} is not a folder",
+            root.display()
+        );
+        let of_dockerfile = dockerfile.map(|path| path.with_added_extension("dockerignore"));
+        let mut files = of_dockerfile
+            .into_iter()
+            .chain([root.join(".dockerignore")]);
+        let mut ignore = Ignore::default();
+        if let Some(path) = files.find(|path| path.exists()) {
+            let rules =
+                fs::read(&path).with_context(|| format!("can't read {}", path.display()))?;
+            ignore = Ignore::parse(&rules)
+                .map_err(|problem| anyhow!("{}: {problem}", path.display()))?;
+        }
+        Ok(Self {
+            root: root.into(),
+            ignore,
+        })
+    }
+
+    /// Writes the files that the rules include, below `prefix`.
+    fn append_to(&self, tar: &mut tar::Builder<&mut dyn Write>, prefix: &Path) -> io::Result<()> {
         let mut folders = vec![PathBuf::new()];
         // Excluded folders, which are sent with the first file that an exception includes.
         let mut unsent = BTreeSet::new();
@@ -66,7 +133,8 @@ impl Archive {
                     let above = folder.ancestors().filter(|dir| unsent.remove(*dir));
                     for name in Vec::from_iter(above).into_iter().rev().chain([&*name]) {
                         let path = self.root.join(name);
-                        append(&mut tar, &path, name).map_err(|error| unreadable(&path, &error))?;
+                        append(tar, &path, &prefix.join(name))
+                            .map_err(|error| unreadable(&path, &error))?;
                     }
                 }
                 if kind.is_dir() && (is_included || self.ignore.may_include_below(&text)) {
@@ -75,16 +143,7 @@ impl Archive {
                 }
             }
         }
-        // Comes last, so that the node can't build from a part of the context.
-        let mut header = tar::Header::new_gnu();
-        header.set_size(self.dockerfile.len() as u64);
-        header.set_mode(0o600);
-        tar.append_data(
-            &mut header,
-            &self.dockerfile_name,
-            self.dockerfile.as_slice(),
-        )?;
-        tar.finish()
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use crate::output::{self, Format, plural};
 use crate::screen;
 use anyhow::Result;
 use api::model::StackSpec;
-use compose::{ComposeError, Position, Warning};
+use compose::{ComposeError, Lack, Position, Warning};
 use serde::Serialize;
 use std::path::Path;
 
@@ -76,9 +76,33 @@ fn row<'a>(
 
 /// Prints warnings on stderr.
 pub fn warn(warnings: &[Warning]) {
+    warning_texts(warnings).into_iter().for_each(screen::warn);
+}
+
+/// Returns the texts of warnings. Some files have dozens of optional variables, so only the first of these are named.
+pub fn warning_texts(warnings: &[Warning]) -> Vec<String> {
+    const VARIABLES_SHOWN: usize = 3;
+    let mut texts = Vec::new();
+    let mut variables = 0;
     for warning in warnings {
-        screen::warn(warning.to_string());
+        // A warning about an env file has no path, and may concern a damaged password.
+        if warning.lack == Some(Lack::Variable) && !warning.path.is_empty() && !screen::is_verbose()
+        {
+            variables += 1;
+            if variables > VARIABLES_SHOWN {
+                continue;
+            }
+        }
+        texts.push(warning.to_string());
     }
+    if variables > VARIABLES_SHOWN {
+        let more = variables - VARIABLES_SHOWN;
+        texts.push(format!(
+            "{more} more {} no value; --verbose lists all",
+            plural(more, "variable has", "variables have")
+        ));
+    }
+    texts
 }
 
 /// Returns the text for the errors of a stack's files.

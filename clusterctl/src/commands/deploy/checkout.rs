@@ -15,7 +15,7 @@ use api::model::{
 };
 use api::proto::{CheckoutOrder, CheckoutResult, ListServicesRequest};
 use api::{advice, message};
-use compose::{Build, Lack, Warning};
+use compose::{Build, BuildContext, Lack, Warning};
 use docker_types::ImageOp;
 use prost::Message;
 use sha2::{Digest, Sha256};
@@ -157,7 +157,9 @@ impl Checkout {
                     "write ${{NAME:-}}, or add it to the FILE with all of the stack's variables and run {command}" => stack_env_file(&self.stack)
                 )
             }
-            Some(Lack::Build) => "correct that, or remove build: to run the image as it is".into(),
+            Some(Lack::Build { .. }) => {
+                "correct that, or remove build: to run the image as it is".into()
+            }
             Some(Lack::Line) => "correct that line".into(),
         };
         bail!(message!("{warning}. Nothing was deployed").and(cure))
@@ -413,6 +415,17 @@ impl Checkout {
             "{:?}",
             (&self.stack, args, labels, target, platform)
         )?;
+        for (name, context) in &image.contexts {
+            write!(hasher, "{name:?}")?;
+            if let BuildContext::Folder(folder) = context {
+                self.confine(&folder.join(".dockerignore"))
+                    .with_context(|| format!("the context {name}"))?;
+                self.confine_all(folder, |_| Ok(true))
+                    .with_context(|| format!("the context {name}"))?;
+            } else {
+                write!(hasher, "{context:?}")?;
+            }
+        }
         build::write_inputs(image, &mut hasher)?;
         Ok(data_encoding::HEXLOWER.encode(&hasher.0.finalize()[..8]))
     }

@@ -29,7 +29,7 @@ impl Notices {
     /// Prints a notice unless it is known.
     pub fn print(&mut self, notice: &Message) {
         if self.note(notice.lasting_text()) {
-            screen::remark(notice);
+            screen::note(notice);
         }
     }
 
@@ -44,7 +44,7 @@ impl Notices {
     fn note(&mut self, line: &str) -> bool {
         let digest = notice_digest(line);
         self.own.push(digest);
-        !self.known.contains(&digest) || screen::is_verbose()
+        !self.known.contains(&digest) || screen::is_verbose() || screen::has_json_result()
     }
 
     /// Returns the digests of the notices so far, and of further ones.
@@ -59,7 +59,7 @@ impl Notices {
     pub fn finish(self) {
         let count = self.own.iter().filter(|it| self.known.contains(it)).count();
         // A person has read them.
-        if count > 0 && !screen::is_brief() && !screen::is_verbose() {
+        if count > 0 && !screen::is_brief() && !screen::is_verbose() && !screen::has_json_result() {
             let (noun, pronoun) = (
                 plural(count, "notice", "notices"),
                 plural(count, "it", "them"),

@@ -16,6 +16,8 @@ struct Row<'a> {
     tasks_restarted: u32,
     tasks_stopped: u32,
     tasks_started: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -58,6 +60,37 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     output::line(summary(changes))
 }
 
+/// Does the same as [`show`]. If the command has printed warnings, the JSON has them in a last row for the stack itself.
+///
+/// # Errors
+/// If stdout can't be written.
+pub fn show_for_stack(name: &str, changes: &[StackChange], format: Format) -> Result<()> {
+    let warnings = crate::screen::warnings();
+    if format != Format::Json || warnings.is_empty() {
+        return show(changes, format);
+    }
+    let is_unchanged = changes
+        .iter()
+        .all(|change| change.action() == Action::Unchanged);
+    let action = if is_unchanged {
+        Action::Unchanged
+    } else {
+        Action::Changed
+    };
+    let stack = StackChange {
+        kind: "stack".into(),
+        name: name.into(),
+        action: action.into(),
+        ..StackChange::default()
+    };
+    let mut rows: Vec<Row<'_>> = changes.iter().map(row).collect();
+    rows.push(Row {
+        warnings,
+        ..row(&stack)
+    });
+    output::json(&rows)
+}
+
 fn is_backup_default(change: &SettingChange) -> bool {
     change.setting.starts_with("backup.") && matches!(change.new.as_deref(), Some("" | "false"))
 }
@@ -82,6 +115,7 @@ fn row(change: &StackChange) -> Row<'_> {
         tasks_restarted: change.tasks_restarted,
         tasks_stopped: change.tasks_stopped,
         tasks_started: change.tasks_started,
+        warnings: Vec::new(),
     }
 }
 

@@ -76,6 +76,7 @@ commands! {
         dashboard(): None = "clusterctl dashboard";
         deploy(): Pause = "clusterctl deploy";
         deploy_file(): Pause = "clusterctl deploy -c compose.yml NAME";
+        deploy_only(service): Pause = "clusterctl deploy --only {}";
         deploy_plan(): None = "clusterctl deploy --plan";
         deploy_pull(): Pause = "clusterctl deploy --pull";
         df(node): None = "clusterctl df {}";
@@ -153,6 +154,7 @@ commands! {
         service_rollback(service): Pause = "clusterctl service rollback {}";
         service_rollback_parallelism(tasks: u64, service): Pause = "clusterctl service update --rollback-parallelism {} {}";
         service_run(service): None = "clusterctl service run {}";
+        service_run_command(service): None = "clusterctl service run {} -- COMMAND";
         service_scale(service, replicas: u64): None = "clusterctl service scale {}={}";
         service_scale_all(counts: Vec<String>): Pause = "clusterctl service scale {}";
         service_stop(service): Pause = "clusterctl service scale {}=0";

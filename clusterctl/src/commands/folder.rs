@@ -101,8 +101,8 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
             V::Move(args) => (Volume, Announced, vec![&mut args.volume]),
             V::Rm { volumes, .. } => (Volume, Never, all(volumes)),
             V::Import(args) => (Volume, Never, vec![&mut args.volume]),
+            V::Snapshots(args) => (Volume, Announced, args.volume.iter_mut().collect()),
             // Backups outlive their volumes, so the name may be that of a removed one.
-            V::Snapshots(args) => (Volume, Never, args.volume.iter_mut().collect()),
             V::Dump(args) => (Volume, Never, vec![&mut args.volume]),
             V::Restore(args) => (Volume, Never, vec![&mut args.volume]),
             _ => return None,
@@ -114,7 +114,7 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
 /// Replaces the short names in a command with the full ones.
 pub async fn expand(client: &Client, command: &mut Command) -> Result<()> {
     let Some((kind, guess, names)) = names(command) else {
-        return Ok(());
+        return explain_service(client, command).await;
     };
     let Some(stack) = stack_of_folder() else {
         return Ok(());
@@ -156,6 +156,42 @@ pub async fn expand(client: &Client, command: &mut Command) -> Result<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// Explains `run` and `build` to a user who gives them a service, as in Compose.
+async fn explain_service(client: &Client, command: &Command) -> Result<()> {
+    if let Command::Container(container::Command::Run(args)) = command
+        && let Some(name) = args.words.first()
+        && is_service_here(client, name).await
+    {
+        screen::remark(api::message!(
+            "run takes {name} as the name of an image";
+            "for a command with the settings of the service {name}, use {command}" => service_run_command(name)
+        ));
+    }
+    if let Command::Build(args) = command
+        && !args.context.exists()
+        && let Some(name) = args.context.to_str()
+        && is_service_here(client, name).await
+    {
+        bail!(api::message!(
+            "build takes a folder, and {name} is a service";
+            "to build and deploy it, run {command}" => deploy_only(name)
+        ));
+    }
+    Ok(())
+}
+
+async fn is_service_here(client: &Client, name: &str) -> bool {
+    if name.contains([':', '/']) {
+        return false;
+    }
+    match stack_of_folder() {
+        Some(stack) => is_short_service(&client.with_stale_reads(), &stack, name)
+            .await
+            .unwrap_or(false),
+        None => false,
+    }
 }
 
 /// Returns true if the stack has an object with this short name, and no other object has it as its own.

@@ -82,6 +82,20 @@ fn correct_command(words: &mut Vec<String>, stack: Option<String>) -> Option<[St
         words.insert(0, "stack".into());
         return Some(["logs needs a name".into(), "For all services".into()]);
     }
+    if stack.is_some() && words[..] == ["config"] {
+        *words = vec!["deploy".into(), "--check".into()];
+        return Some([
+            "config needs a subcommand, such as ls".into(),
+            "To check the Compose file".into(),
+        ]);
+    }
+    if matches!(&words[..], [command, name] if command == "ps" && !name.starts_with('-')) {
+        words.insert(0, "service".into());
+        return Some([
+            "ps takes no name".into(),
+            "To list the tasks of a service".into(),
+        ]);
+    }
     let (guess, purpose, right) = COMMANDS
         .iter()
         .find(|(guess, ..)| line.starts_with(&format!("{guess} ")))?;
@@ -203,6 +217,8 @@ mod tests {
             ("version", "--version"),
             ("info", "status"),
             ("ls", "stack ls"),
+            ("config", "deploy --check"),
+            ("ps web", "service ps web"),
             ("logs -f", "stack logs -f"),
             ("logs --tail 5", "stack logs --tail 5"),
             ("compose up -d web", "deploy -d"),

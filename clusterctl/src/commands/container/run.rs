@@ -54,7 +54,7 @@ pub struct Args {
     /// Image, and optionally a command with its arguments
     // One argument, so that options after the image belong to the command.
     #[arg(required = true, num_args = 1.., trailing_var_arg = true, value_names = ["IMAGE", "COMMAND"])]
-    words: Vec<String>,
+    pub words: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

@@ -39,6 +39,8 @@ pub enum Edit {
     OpenCommand,
     /// Deploys a good web service together with a crashing ledger. Both return without a further command.
     HalfBadRelease,
+    /// Deploys only the web service, with `x-assets`, from a file whose ledger would crash.
+    DeployOnlyWeb,
 }
 
 impl Edit {
@@ -57,7 +59,12 @@ impl Edit {
                 Self::RenameQueue,
                 Self::HalfBadRelease,
             ],
-            vec![Self::ShareLedger, Self::UpdateByHand, Self::OpenCommand],
+            vec![
+                Self::ShareLedger,
+                Self::UpdateByHand,
+                Self::OpenCommand,
+                Self::DeployOnlyWeb,
+            ],
         ]
     }
 
@@ -72,6 +79,7 @@ impl Edit {
             Self::ShareLedger => "share-ledger".into(),
             Self::UpdateByHand => "update-by-hand".into(),
             Self::OpenCommand => "open-command".into(),
+            Self::DeployOnlyWeb => "deploy-only-web".into(),
             Self::HalfBadRelease => "half-bad-release".into(),
         }
     }
@@ -105,6 +113,7 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
             )
         }
         Edit::OpenCommand => open_command(cluster),
+        Edit::DeployOnlyWeb => deploy_only_web(cluster),
         Edit::HalfBadRelease => half_bad_release(cluster),
     }
 }
@@ -199,6 +208,20 @@ fn half_bad_release(cluster: &mut Cluster<'_>) -> Result<()> {
     // Pipelines roll back after each failed deploy. That must not go further back.
     cluster.insist(ROLLBACK)?;
     expect_file(cluster, WEB, "/www/index.html", &working)
+}
+
+fn deploy_only_web(cluster: &mut Cluster<'_>) -> Result<()> {
+    deploy_usual(cluster)?;
+    let line = stack::edited_release(cluster, Release::CrashingStore, |file| {
+        file["services"]["web"]["x-assets"] = "/etc".into();
+    })?;
+    cluster.insist(&format!("{line} --only web"))?;
+    expect_file(
+        cluster,
+        WEB,
+        "/www/index.html",
+        &cluster.releases.to_string(),
+    )
 }
 
 fn rename_queue(cluster: &mut Cluster<'_>) -> Result<()> {

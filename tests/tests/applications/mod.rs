@@ -1,6 +1,8 @@
 //! Compose files, services, jobs and releases.
 
+mod assets;
 mod availability;
+mod builds;
 mod causes;
 mod compose_files;
 mod examples;
@@ -8,12 +10,14 @@ mod handover;
 mod members;
 mod one_off;
 mod outage;
+mod partial;
 mod project_folder;
 mod releases;
 mod scheduled_jobs;
 mod secrets;
 mod sources;
 mod stacks;
+mod uncovered;
 mod update_waits;
 mod updates;
 mod way_back;

@@ -1,7 +1,7 @@
 //! Monitoring, users, the output of commands, and tight resources.
 
 mod alerts;
-mod dashboard;
+pub mod dashboard;
 mod disk_usage;
 mod doctor;
 mod events;

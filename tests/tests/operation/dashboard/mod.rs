@@ -3,7 +3,7 @@
 //! The browser runs on the lab's neighbour: it aborts requests when an interface of its host changes, as those of the
 //! machine and of the nodes do.
 
-mod browser;
+pub mod browser;
 mod local;
 mod published;
 
@@ -25,7 +25,7 @@ impl Drop for Process {
 }
 
 /// Runs a scenario in a lab with a neighbour. The first node has the image `busybox:1`.
-fn in_lab(nodes: usize, managers: usize, scenario: fn(&Lab) -> Result<()>) {
+pub fn in_lab(nodes: usize, managers: usize, scenario: fn(&Lab) -> Result<()>) {
     let builder = Lab::builder().nodes(nodes).managers(managers);
     let lab = builder.neighbour().up().expect("a lab");
     let image = paths::image("busybox").expect("the image");

@@ -172,6 +172,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/setup/backup-tools
 	@tests/images/build
 	@tests/images/build-postgres 17
+	@tests/images/build-apps
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-bench $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(if $(EARLIER),--earlier $(EARLIER)) $(ROWS)
 

@@ -1,11 +1,14 @@
 //! Rows `edit-*`: from a changed line of a Flask application to its page, with one replica, `build:`, no init and no health check.
 //!
 //! `edit-backup` adds a migration and a restore point of 1 GB, which `edit-archive` takes from the log. `edit-docker` has the peers.
+//! `edit-examples` does the same for the routed applications in `docs/examples`.
+
+mod examples;
 
 use super::volumes::{Samples, sh};
 use super::{System, figure::Figure, swarm::Swarm};
 use anyhow::{Context, Result, anyhow};
-use cluster_tests::{Lab, paths, web::Client};
+use cluster_tests::{Lab, paths, wait_for, web::Client};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -76,12 +79,12 @@ impl Site<'_> {
     }
 
     /// Changes the line and runs a command several times, while a client asks for the page.
-    fn edit(&self, row: &str, command: &str, samples: &mut Samples) -> Result<()> {
+    fn edit(&self, row: &str, file: &str, command: &str, samples: &mut Samples) -> Result<()> {
         let client = Client::new(self.0.node(1).address());
-        client.wait_for(URL, 200)?;
+        wait_for("the page", PAGE_LIMIT, || page(&client).map(|_| true))?;
         for version in (1..=EDITS).map(|number| format!("version-{row}-{number}")) {
             self.sh(&format!(
-                "sed -i 's/version-[-a-z0-9]*/{version}/' app.py; sync"
+                "sed -i 's/version-[-a-z0-9]*/{version}/' {file}; sync"
             ))?;
             let (began, mut live, mut longest, mut failed) =
                 (Instant::now(), None, Duration::ZERO, 0);
@@ -92,9 +95,9 @@ impl Site<'_> {
                 });
                 let (mut asked, mut running) = (began, began);
                 while !deploy.is_finished() || live.is_none() && running.elapsed() < PAGE_LIMIT {
-                    match client.get(URL).and_then(|page| page.with_status(200)) {
+                    match page(&client) {
                         Ok(page) => {
-                            live = live.or((page.body == version).then(|| began.elapsed()));
+                            live = live.or(page.contains(&version).then(|| began.elapsed()));
                             // The wait includes the failed attempts before a success.
                             (longest, asked) =
                                 (longest.max(asked.elapsed()), Instant::now() + PAUSE);
@@ -125,10 +128,16 @@ impl Site<'_> {
     }
 }
 
+/// Returns the home page.
+fn page(client: &Client) -> Result<String> {
+    Ok(client.get(URL)?.with_status(200)?.body)
+}
+
 pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     let mut samples = Samples::default();
     match row {
         "edit-docker" => peers(bin_dir, &mut samples)?,
+        "edit-examples" => examples::measure(bin_dir, &mut samples)?,
         _ => ours(bin_dir, row, &mut samples)?,
     }
     Ok(samples.figures())
@@ -158,7 +167,7 @@ fn ours(bin_dir: &Path, row: &str, samples: &mut Samples) -> Result<()> {
             "clusterctl deploy; until clusterctl volume ls | grep '{sign}'; do sleep 1; done"
         ))?;
     }
-    site.edit(row, "clusterctl deploy", samples)?;
+    site.edit(row, "app.py", "clusterctl deploy", samples)?;
     for _ in 0..EDITS {
         let floor = site.sh("clusterctl exec notes_web python3 app.py floor")?;
         samples.add(vec![("edit-floor".into(), "s", floor.trim().parse()?)]);
@@ -179,7 +188,7 @@ fn peers(bin_dir: &Path, samples: &mut Samples) -> Result<()> {
     site.write(docker, &file)?;
     let up = format!("{docker} compose up -d --build");
     site.sh(&up)?;
-    site.edit("edit-compose", &up, samples)?;
+    site.edit("edit-compose", "app.py", &up, samples)?;
     site.sh(&format!("{docker} compose down"))?;
 
     file["version"] = json!("3.8");
@@ -194,5 +203,5 @@ fn peers(bin_dir: &Path, samples: &mut Samples) -> Result<()> {
     let update = format!(
         "{docker} compose build; {docker} service update -q --no-resolve-image --image notes:$VERSION notes_web"
     );
-    site.edit("edit-swarm", &update, samples)
+    site.edit("edit-swarm", "app.py", &update, samples)
 }

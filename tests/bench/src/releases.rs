@@ -12,11 +12,12 @@ use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
 
 /// Names of the measurements of releases.
-pub const ROWS: [&str; 7] = [
+pub const ROWS: [&str; 8] = [
     "edit-plain",
     "edit-backup",
     "edit-archive",
     "edit-docker",
+    "edit-examples",
     "bad-releases",
     "many-releases",
     "mistakes",

@@ -144,6 +144,7 @@ async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
         let decision = scheduler::schedule(&state, at, &mut rand::random);
         let mut others = scheduler::routes::addresses(&state);
         others.extend(garbage_collection::all(&state, at));
+        others.extend(planner::timeline::advance(&state, at));
         others.extend(planner::encryption::advance(&state));
         (decision, others)
     });

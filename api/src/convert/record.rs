@@ -20,6 +20,7 @@ impl From<&Record> for proto::Record {
             RecordBody::KeptPolicy(body) => Body::KeptPolicy((&**body).into()),
             RecordBody::KeptCopy(body) => Body::KeptCopy((&**body).into()),
             RecordBody::RemovedStack(body) => Body::RemovedStack((&**body).into()),
+            RecordBody::Timeline(body) => Body::Timeline((&**body).into()),
             RecordBody::StackClone(body) => Body::StackClone((&**body).into()),
             RecordBody::DataChange(body) => Body::DataChange((&**body).into()),
         };
@@ -50,6 +51,7 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::DataChange(body)) => RecordBody::DataChange(Box::new(body.try_into()?)),
             Some(Body::KeptCopy(body)) => RecordBody::KeptCopy(Box::new(body.try_into()?)),
             Some(Body::RemovedStack(body)) => RecordBody::RemovedStack(Box::new(body.try_into()?)),
+            Some(Body::Timeline(body)) => RecordBody::Timeline(Box::new(body.try_into()?)),
             Some(Body::StackClone(body)) => RecordBody::StackClone(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };

@@ -113,6 +113,7 @@ samples! {
         s().prop_map(Self::KeptCopy),
         s().prop_map(Self::StackClone),
         s().prop_map(Self::RemovedStack),
+        s().prop_map(Self::Timeline),
     ],
     Record: (s(), s(), s()).prop_map(|(name, meta, body)| Self { name, meta, body }),
     Op: op(),

@@ -2,7 +2,7 @@
 
 use super::{
     Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptCopy, KeptPolicy, Meta, Release,
-    RemovedStack, RouteSettings, StackClone, StackSource,
+    RemovedStack, RouteSettings, StackClone, StackSource, Timeline,
 };
 use crate::wire::Proto;
 
@@ -54,6 +54,7 @@ pub enum RecordKind {
     KeptCopy,
     StackClone,
     RemovedStack,
+    Timeline,
 }
 
 impl RecordKind {
@@ -74,6 +75,7 @@ impl RecordKind {
             Self::KeptCopy => "kept copy",
             Self::StackClone => "copy",
             Self::RemovedStack => "removed stack",
+            Self::Timeline => "timeline",
         }
     }
 }
@@ -138,5 +140,6 @@ contents!(
     DataChange,
     KeptCopy,
     StackClone,
-    RemovedStack
+    RemovedStack,
+    Timeline
 );

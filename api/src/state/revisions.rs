@@ -331,12 +331,32 @@ impl State {
     pub fn removed_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
         let stacks = self.records::<crate::model::RemovedStack>();
         let releases = stacks.flat_map(|stack| &stack.content.releases);
-        releases.flat_map(|dated| &dated.release.services)
+        let changed = self.changed_specs().filter(|spec| !self.has_stack_of(spec));
+        releases
+            .flat_map(|dated| &dated.release.services)
+            .chain(changed)
     }
 
-    /// Returns the configurations of all releases.
+    /// Returns the configurations of all releases, and those that have run between them.
     pub fn released_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
         let releases = self.records::<Release>();
-        releases.flat_map(|release| &release.content.services)
+        let changed = self.changed_specs().filter(|spec| self.has_stack_of(spec));
+        releases
+            .flat_map(|release| &release.content.services)
+            .chain(changed)
+    }
+
+    /// Returns the configurations that only timelines have.
+    fn changed_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let timelines = self.records::<crate::model::Timeline>();
+        timelines
+            .flat_map(|timeline| &timeline.content.entries)
+            .flat_map(|entry| &entry.changed)
+    }
+
+    fn has_stack_of(&self, spec: &ServiceSpec) -> bool {
+        spec.stack
+            .as_deref()
+            .is_some_and(|stack| self.stacks().contains_key(stack))
     }
 }

@@ -68,6 +68,8 @@ struct Plan {
     leaving: Vec<Leaving>,
     /// Transaction that takes the place of `ops` if the release has to prepare first.
     preparation: Option<Vec<Op>>,
+    /// False if the release has to switch at once.
+    may_prepare: bool,
     /// Facts of the file for the verdict on its release.
     watch: ReleaseWatch,
 }
@@ -268,6 +270,7 @@ impl Plan {
             failing_over: BTreeSet::new(),
             leaving: Vec::new(),
             preparation: None,
+            may_prepare: true,
             watch: ReleaseWatch::default(),
         }
     }

@@ -40,6 +40,7 @@ pub mod stacks;
 pub mod standbys;
 #[cfg(test)]
 mod testing;
+pub mod timeline;
 pub mod validate;
 pub mod volumes;
 

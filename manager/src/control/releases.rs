@@ -237,7 +237,7 @@ pub async fn rollback(
         to: request.to,
         show_values: request.show_values,
         with_data: request.with_data,
-        data: None,
+        ..Rollback::default()
     };
     if request.with_data && !control.principal.may_call("RestoreVolume") {
         return Err(planner::refusal::denied(
@@ -252,7 +252,7 @@ pub async fn rollback(
     };
     let (_, revived) = control.read_visible(revive).await??;
     if let Some(at) = request.at.filter(|_| request.with_data) {
-        let (number, data) = super::repositories::point_in_time::of_stack(
+        let (ran, data) = super::repositories::point_in_time::of_stack(
             control,
             &revived,
             &request.stack,
@@ -260,10 +260,10 @@ pub async fn rollback(
             at,
         )
         .await?;
-        (rollback.to, rollback.data) = (Some(number), Some(data));
+        rollback.ran = Some(ran);
+        rollback.data = Some(data);
     }
-    let specs =
-        Vec::from_iter(&lookup::rollback_target(&revived, rollback.stack, rollback.to)?.services);
+    let specs = Vec::from_iter(&rollback.target(&revived)?.services);
     let masked = |refusal| without_cause(control, &request.stack, refusal);
     let checked =
         super::route_ports::check_route_ports(control, &specs, Some(&request.stack)).await;
@@ -281,7 +281,7 @@ pub async fn rollback(
     let plan = |state: &State, at| {
         let (revival, revived) = revive(state)?;
         let state = &revived;
-        let target = lookup::rollback_target(state, rollback.stack, rollback.to)?;
+        let target = rollback.target(state)?;
         planner::sources::admission::admit_release(
             state,
             rollback.stack,

@@ -34,6 +34,7 @@ pub(super) fn describe(
         RecordKind::Issuer
         | RecordKind::KeptPolicy
         | RecordKind::RemovedStack
+        | RecordKind::Timeline
         | RecordKind::DataChange
         | RecordKind::KeptCopy => None,
         RecordKind::Release => return release(content(old), content(new)?),

@@ -58,19 +58,6 @@ pub fn after<'a>(state: &'a State, target: &Release) -> Option<&'a Release> {
     all.find(|it| it.number > target.number && it.restore_point().next().is_some())
 }
 
-/// Returns the release that a stack ran at a time, if it is still kept.
-#[must_use]
-pub fn running_at<'a>(state: &'a State, stack: &str, at: Timestamp) -> Option<&'a Release> {
-    let begun = state
-        .releases(stack)
-        .filter(|stored| stored.meta.created_at <= at)
-        .map(|stored| stored.content);
-    let mut switched = begun.filter(|release| {
-        release.is_applied() && release.restore_point().all(|data| data.taken_at < at)
-    });
-    switched.find(|release| release.result != ReleaseResult::Failed)
-}
-
 /// Returns the volumes and folders that the services of a release write.
 #[must_use]
 pub fn written_by(release: &Release) -> BTreeSet<String> {

@@ -32,7 +32,7 @@ pub struct Args {
     /// Also return the volumes to their backups from before the next release; asks first
     #[arg(long)]
     data: bool,
-    /// Return to the release and the data of this time, such as 14:31:50 or 10m (ago); needs point_in_time in x-backup
+    /// Return to the release and the data of this time, such as 14:31:50 or 10m (ago); without point_in_time, to the last snapshot before it
     #[arg(long, value_name = "TIME", requires = "data")]
     at: Option<String>,
     /// Don't ask before --data replaces the data; needs the name of the stack

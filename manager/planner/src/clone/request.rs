@@ -8,9 +8,8 @@ use crate::refusal::Refusal;
 use api::model::{Message, Route, StackSpec, Timestamp};
 use api::proto::CloneStackRequest;
 use api::state::State;
-use api::text::{few, format_timestamp};
+use api::text::few;
 use api::{convert, message, warning};
-use scheduler::releases::restore_point::running_at;
 use std::collections::BTreeSet;
 
 const LIFETIME_MS_MAX: u64 = 366 * 24 * 3_600_000;
@@ -30,12 +29,16 @@ pub fn draft(
             message!("a copy expires within a year"; "give --expires a duration such as 12h or 30d"),
         ));
     }
-    let release = request.at.map(|at| {
-        running_at(state, source, Timestamp(at)).ok_or_else(|| {
-            Refusal::first(message!("stack {source} keeps no release that ran at {}", format_timestamp(at); "choose a later time from {command}" => stack_history(source)))
-        })
-    });
-    let release = release.transpose()?;
+    let release =
+        request.at.map(|at| {
+            crate::timeline::ran_at(state, source, Timestamp(at)).map_err(|refusal| {
+                Refusal::first(refusal.text.and(
+                    api::advice!("choose a later time from {command}" => stack_history(source)),
+                ))
+            })
+        });
+    let ran = release.transpose()?;
+    let release = ran.as_ref();
     let file = plan::as_file(state, source, release);
     let mut clone = super::new(
         convert::copy_id(&request.id)?,

@@ -5,7 +5,8 @@ use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::site::Measurement;
 use api::model::{
     LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, Leaving, Message, RELEASES_KEPT, Release, ReleaseData,
-    ReleaseResult, Route, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
+    ReleaseResult, Route, Service, ServiceSpec, Timestamp, UpdateOrder, notice_digest,
+    release_text,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -99,7 +100,9 @@ impl Plan {
             }
         }
         self.reply.release = Some(release.number);
-        if let Some(preparing) = self.preparing(before, &release) {
+        if self.may_prepare
+            && let Some(preparing) = self.preparing(before, &release)
+        {
             if before.level() >= LEVEL_0_5 {
                 self.prepare(before, &earlier, preparing, ids)?;
             } else if !preparing.data.is_empty() && !preparing.saves_data {
@@ -233,7 +236,7 @@ impl Plan {
     pub(super) fn store(&mut self, before: &State, release: Release) {
         let stack = release.stack.clone();
         self.push(put(before, release));
-        self.ops.extend(surplus(&self.state, &stack));
+        self.ops.extend(surplus(&self.state, &stack, self.at));
     }
 }
 
@@ -316,14 +319,18 @@ pub(super) fn put(state: &State, release: Release) -> Op {
     state.put_record(&release.record_name(), release)
 }
 
-/// Returns the removals of a stack's old releases. These stay: the last one that worked, the one with its data, and the one that
-/// the services have.
-fn surplus(state: &State, stack: &str) -> Vec<Op> {
+/// Returns the removals of a stack's old releases. These stay: the last one that worked, the one with its data, the one that
+/// the services have, and those to whose time the data can return.
+fn surplus(state: &State, stack: &str, now: Timestamp) -> Vec<Op> {
     let mut earlier = state.releases(stack).skip(1).map(|stored| stored.content);
     let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
     let point = worked.and_then(|it| restore_point::after(state, it));
     let pinned = [worked, point, state.applied_releases(stack).next()];
-    let old = state.releases(stack).skip(RELEASES_KEPT);
+    let needed = crate::timeline::retention::needed_releases(state, stack, now);
+    let old = state
+        .releases(stack)
+        .skip(RELEASES_KEPT)
+        .filter(|old| !needed.contains(&old.content.number));
     old.filter(|old| {
         pinned
             .iter()

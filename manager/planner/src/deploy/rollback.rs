@@ -29,6 +29,23 @@ pub struct Rollback<'a> {
     pub with_data: bool,
     /// The data of a named time, in place of that restore point.
     pub data: Option<Vec<ReleaseData>>,
+    /// The services of a named time, in place of `to`.
+    pub ran: Option<Release>,
+    /// The cluster is being restored, so nothing runs and no data can be saved first.
+    pub is_offline: bool,
+}
+
+impl Rollback<'_> {
+    /// Returns the release whose services the stack gets.
+    ///
+    /// # Errors
+    /// If it is not kept.
+    pub fn target<'a>(&'a self, state: &'a State) -> Result<&'a Release, Refusal> {
+        match &self.ran {
+            Some(ran) => Ok(ran),
+            None => lookup::rollback_target(state, self.stack, self.to),
+        }
+    }
 }
 
 /// Returns the transaction that restores a release, and its description with the details of each change.
@@ -42,8 +59,20 @@ pub fn rollback(
     at: Timestamp,
     mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
-    let release = lookup::rollback_target(state, request.stack, request.to)?;
+    let release = request.target(state)?;
     let mut plan = Plan::new(state, at, false);
+    plan.may_prepare = !request.is_offline;
+    let stored = lookup::release(state, request.stack, release.number)?;
+    for spec in release
+        .services
+        .iter()
+        .filter(|spec| stored.service(&spec.name) != Some(spec))
+    {
+        plan.reply.add_remark(format!(
+            "service {} returns as it ran then, which differs from release {}",
+            spec.name, release.number
+        ));
+    }
     plan.reply.restores = Some(release.number);
     let (name, point) = (request.stack, restore_point::of_rollback(state, release));
     let data = match request.with_data {

@@ -44,7 +44,10 @@ impl RetainedLists {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
             Event::Repository(..) => true,
             Event::Record(key, _, None) => {
-                matches!(key.kind, RecordKind::Release | RecordKind::RemovedStack)
+                matches!(
+                    key.kind,
+                    RecordKind::Release | RecordKind::RemovedStack | RecordKind::Timeline
+                )
             }
             Event::Stack(_, Some(old), Some(new)) => old.policies != new.policies,
             // The services of a removed stack count again when it returns.

@@ -78,7 +78,10 @@ impl<'a> Reach<'a> {
             // No mount, policy or limit of a service is in these.
             RecordKind::RouteSettings | RecordKind::Certificate | RecordKind::Issuer => {}
             RecordKind::Account | RecordKind::Alert | RecordKind::DnsZone => {}
-            RecordKind::KeptCopy | RecordKind::StackClone | RecordKind::RemovedStack => {}
+            RecordKind::KeptCopy
+            | RecordKind::StackClone
+            | RecordKind::RemovedStack
+            | RecordKind::Timeline => {}
         }
     }
 

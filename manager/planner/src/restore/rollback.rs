@@ -10,48 +10,54 @@
 
 use super::target::{Parts, Target};
 use crate::refusal::Refusal;
-use crate::{lookup, repositories};
-use api::message;
+use crate::{lookup, repositories, timeline};
 use api::model::{ClusterVolume, Release, ReleaseData, RestoreOwner, RestoreSource, Timestamp};
 use api::state::State;
 use api::text::format_timestamp;
-use scheduler::releases::restore_point::running_at;
+use api::{advice, message};
 use scheduler::volumes::observe;
 
 /// Returns the release that a stack ran at a time, unless `to` names one.
 ///
 /// # Errors
 /// If the stack doesn't keep that release.
-pub fn release_at<'a>(
-    state: &'a State,
-    stack: &'a str,
+pub fn release_at(
+    state: &State,
+    stack: &str,
     to: Option<u32>,
     at: i64,
-) -> Result<&'a Release, Refusal> {
+) -> Result<Release, Refusal> {
     lookup::releases(state, stack)?;
     if let Some(number) = to {
-        return lookup::release(state, stack, number);
+        return lookup::release(state, stack, number).cloned();
     }
-    running_at(state, stack, Timestamp(at)).ok_or_else(|| {
-        Refusal::first(message!(
-            "stack {stack} keeps no release that ran at {}", format_timestamp(at);
-            "choose a later time, or one of {command} with --to" => stack_history(stack)
+    timeline::ran_at(state, stack, Timestamp(at)).map_err(|refusal| {
+        Refusal::first(refusal.text.and(
+            advice!("choose another time, or one of {command} with --to" => stack_history(stack)),
         ))
     })
 }
 
-/// Refuses `--at` if no volume would return to exactly that time.
-pub fn check_has_archive(stack: &str, data: &[ReleaseData]) -> Result<(), Refusal> {
+/// Returns the time whose code fits a stack's data of `at`. Without a WAL archive, that is the time of the last snapshot.
+///
+/// # Errors
+/// If there is no such data.
+pub fn time_of_data(stack: &str, data: &[ReleaseData], at: i64) -> Result<i64, Refusal> {
     if data
         .iter()
         .any(|volume| volume.kind() == RestoreSource::PointInTime)
     {
-        return Ok(());
+        return Ok(at);
     }
-    Err(Refusal::first(message!(
-        "no volume of stack {stack} has point_in_time in x-backup";
-        "leave --at out"
-    )))
+    data.iter()
+        .map(|volume| volume.taken_at.0)
+        .max()
+        .ok_or_else(|| {
+            Refusal::first(message!(
+                "no volume of stack {stack} has a backup from before {}", format_timestamp(at);
+                "choose a time from {command}" => volume_snapshots(None)
+            ))
+        })
 }
 
 /// Returns the volumes of a rollback with their restores, whose ids it gives to the release. Each snapshot has one restore.

@@ -17,7 +17,7 @@ use planner::jobs::failure::{Cause, Failure, Outcome};
 use planner::refusal::Refusal;
 use planner::repositories::{generation, repository_for};
 use planner::restore::{point_in_time, snapshots};
-use scheduler::releases::restore_point::running_at;
+use planner::timeline::ran_at;
 use scheduler::volumes::backups::{Scheduled, current_copies};
 use scheduler::volumes::observe;
 use scheduler::volumes::rehearsals::{self, Verdict, load_options};
@@ -199,12 +199,12 @@ async fn prepare(
 
 /// Returns the services that fit data of a time. A later release may need a migration, and a copy runs no job.
 fn file_at(state: &State, stack: &str, at: Timestamp, rehearsed: &[String]) -> StackSpec {
-    let earlier = running_at(state, stack, at).filter(|release| {
+    let earlier = ran_at(state, stack, at).ok().filter(|release| {
         let mounted = BTreeSet::from_iter(release.services.iter().flat_map(data_names));
         state.applied_releases(stack).next() != Some(release)
             && rehearsed.iter().all(|name| mounted.contains(name))
     });
-    let mut file = plan::as_file(state, stack, earlier);
+    let mut file = plan::as_file(state, stack, earlier.as_ref());
     for spec in file.services.values_mut().map(|service| &mut service.spec) {
         if spec.mode.replicas() == Some(0) && data_names(spec).any(|name| rehearsed.contains(&name))
         {

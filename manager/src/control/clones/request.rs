@@ -12,7 +12,7 @@ use planner::clone::request::draft;
 use planner::deploy;
 use planner::refusal::Refusal;
 use planner::repositories::able_node;
-use scheduler::releases::restore_point::running_at;
+use planner::timeline::ran_at;
 use scheduler::volumes::backups::current_copies;
 use scheduler::volumes::{observe, rehearsals::backup_options};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,11 @@ pub async fn create(
                 .unzip(),
             None => (None, None),
         };
-        let number_at = |at| running_at(&state, &request.source, at).map(|release| release.number);
+        let number_at = |at| {
+            ran_at(&state, &request.source, at)
+                .ok()
+                .map(|release| release.number)
+        };
         if let Some(number) = saved
             .as_ref()
             .and_then(|data| number_at(data.at))

@@ -16,7 +16,7 @@ use api::text::{end_of, few, inert};
 use futures_util::{StreamExt, stream};
 use planner::clone::close::{data_names, short};
 use planner::lookup;
-use scheduler::releases::{progress, restore_point::running_at};
+use scheduler::releases::progress;
 use scheduler::volumes::SlotRef;
 use scheduler::volumes::rehearsals::{Verdict, backup_options, writer};
 use std::time::Duration;
@@ -116,9 +116,8 @@ async fn services(
         }
         _ => {}
     }
-    let originals = running_at(state, &clone.source, clone.data_at)
-        .into_iter()
-        .flat_map(|release| &release.services);
+    let ran = planner::timeline::ran_at(state, &clone.source, clone.data_at);
+    let originals = ran.iter().flat_map(|release| &release.services);
     let pairs = originals.filter_map(|spec| {
         Some((
             state.service_by_name(&format!("{name}_{}", short(&clone.source, &spec.name)))?,

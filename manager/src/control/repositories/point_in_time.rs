@@ -3,7 +3,7 @@
 use super::snapshots;
 use crate::control::Control;
 use crate::jobs::archives::refresh;
-use api::model::{ReleaseData, Repository};
+use api::model::{Release, ReleaseData, Repository};
 use api::proto::VolumeSnapshot;
 use api::state::State;
 use planner::repositories::{cluster_of, repository_for};
@@ -70,14 +70,14 @@ pub(in crate::control) async fn of_stack(
     stack: &str,
     to: Option<u32>,
     at: i64,
-) -> Result<(u32, Vec<ReleaseData>), Status> {
+) -> Result<(Release, Vec<ReleaseData>), Status> {
     let release = rollback::release_at(state, stack, to, at)?;
     let mut data = Vec::new();
-    for name in restore_point::written_by(release) {
+    for name in restore_point::written_by(&release) {
         if let Some(found) = of_volume(control, state, &name, at).await? {
             data.push(found.data.into());
         }
     }
-    rollback::check_has_archive(stack, &data)?;
-    Ok((release.number, data))
+    let time = rollback::time_of_data(stack, &data, at)?;
+    Ok((rollback::release_at(state, stack, to, time)?, data))
 }

@@ -58,7 +58,7 @@ fn roll_back(state: &mut State, to: Option<u32>) -> Result<DeployStackReply, Str
         stack: "shop",
         to,
         show_values: false,
-        data: None,
+        ..Rollback::default()
     };
     let planned = rollback(state, &request, &Author::default(), NOW, rand::random);
     Ok(commit(

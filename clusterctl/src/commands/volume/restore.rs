@@ -36,7 +36,7 @@ pub struct Args {
     /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
-    /// Time for a database with point_in_time: 14:31:50 in this machine's zone, 10m (ago), 2026-01-02T14:31:50Z or latest
+    /// Time to return to: 14:31:50 in this machine's zone, 10m (ago), 2026-01-02T14:31:50Z or latest; without point_in_time, the last snapshot before it
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// Node that gets the files [default: the volume's, or else one that suits its services]

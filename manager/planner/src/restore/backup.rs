@@ -61,6 +61,11 @@ pub fn candidates(
     if let Some(at) = request.at
         && at != LATEST
     {
+        if named_id(request).is_none()
+            && point_in_time::has_only_snapshots(state, &request.name, &snapshots, at)
+        {
+            return point_in_time::last_before(state, &request.name, snapshots, at);
+        }
         return point_in_time::bases(state, &request.name, named_id(request), &snapshots, at);
     }
     // A user who names a snapshot wants all its volumes as they were then.
@@ -92,7 +97,8 @@ pub fn choose<'s>(
     };
     match request.at {
         Some(LATEST) => choice.until = choice.snapshot.log_end(&request.name),
-        Some(at) => choice.until = Some(at),
+        Some(at) if choice.snapshot.log(&request.name).is_some() => choice.until = Some(at),
+        Some(_) => choice.until = None,
         None => {}
     }
     Ok(choice)
@@ -223,6 +229,12 @@ pub fn begin(
                 "to undo a mistake, add --at with a time before it"
             ));
         }
+    } else if request.at.is_some_and(|at| at != LATEST) {
+        notes.push(message!(
+            "{} has no WAL archive, so it returns to its last snapshot before that time, of {}",
+            data_title(name),
+            format_timestamp(choice.snapshot.at)
+        ));
     }
     let ops = volumes.into_iter().map(put).collect();
     Ok(Planned { ops, notes })
@@ -268,7 +280,7 @@ fn other_parts(
         // A database that comes along keeps its commits.
         let until = snapshot
             .log_end(other)
-            .map(|end| end.min(choice.until.unwrap_or(end)));
+            .map(|end| end.min(choice.until.or(request.at).unwrap_or(end)));
         point_in_time::check_end(snapshot, other, until)?;
         parts.insert(
             other.to_owned(),

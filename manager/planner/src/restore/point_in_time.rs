@@ -51,10 +51,58 @@ pub fn data_at(
     let can_load = load_options(state, name).is_some();
     Ok(snapshots
         .iter()
-        // Lists show whole seconds.
-        .filter(|snapshot| snapshot.at / 1_000 <= at / 1_000)
+        .filter(|snapshot| is_before(snapshot, at))
         .filter_map(|snapshot| found_in(snapshot, name, None))
         .rfind(|found| can_load || found.data.source != RestoreSource::Dump))
+}
+
+/// Lists show whole seconds, so a snapshot counts for the second in which it was taken.
+fn is_before(snapshot: &VolumeSnapshot, at: i64) -> bool {
+    snapshot.at / 1_000 <= at / 1_000
+}
+
+/// Returns true if a volume has snapshots, but had no WAL archive at a time. Its user then expects no exact second.
+pub(super) fn has_only_snapshots(
+    state: &State,
+    name: &str,
+    all: &[VolumeSnapshot],
+    at: i64,
+) -> bool {
+    let nearest = all
+        .iter()
+        .rfind(|snapshot| is_before(snapshot, at))
+        .or(all.first());
+    archives::policy(state, name).is_none()
+        && nearest.is_some_and(|snapshot| snapshot.log(name).is_none())
+        && !all.iter().any(|base| reaches(base, name, at))
+}
+
+/// Returns the last snapshot before a time of each copy of a volume. `all` are its snapshots, the oldest first.
+pub(super) fn last_before(
+    state: &State,
+    name: &str,
+    mut all: Vec<VolumeSnapshot>,
+    at: i64,
+) -> Result<Vec<VolumeSnapshot>, Refusal> {
+    // Another cluster may have a volume of the same name.
+    if all
+        .iter()
+        .any(|snapshot| generation(state, snapshot).is_some())
+    {
+        all.retain(|snapshot| generation(state, snapshot).is_some());
+    }
+    let mut by_copy = BTreeMap::new();
+    for snapshot in all.iter().filter(|snapshot| is_before(snapshot, at)) {
+        let copy = snapshots::part(snapshot, name).map(|part| &part.copy);
+        by_copy.insert((&snapshot.cluster, copy), snapshot.clone());
+    }
+    match all.first() {
+        Some(first) if by_copy.is_empty() => Err(Refusal::first(message!(
+            "{} has no snapshot from before {}", data_title(name), format_timestamp(at);
+            "the nearest time that works is {}", format_timestamp(first.at)
+        ))),
+        _ => Ok(by_copy.into_values().collect()),
+    }
 }
 
 fn found_in(snapshot: &VolumeSnapshot, name: &str, until: Option<i64>) -> Option<Found> {

@@ -76,8 +76,20 @@ impl Archive {
         self.images.keys().copied()
     }
 
+    /// Returns the size of each layer.
+    #[must_use]
+    pub fn layers(&self) -> BTreeMap<Digest, u64> {
+        let layers = self.images.values().flat_map(|image| &image.blobs.layers);
+        layers.map(|layer| (layer.digest, layer.size)).collect()
+    }
+
     /// Writes the archive. Fails if the files of a layer have changed on disk.
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        self.write_rest(to, BTreeSet::new())
+    }
+
+    /// Completes an archive to which [`Self::write_layer`] has `written` some layers.
+    pub fn write_rest(&self, to: &mut dyn Write, mut written: BTreeSet<Digest>) -> io::Result<()> {
         for folder in ["blobs/", "blobs/sha256/"] {
             to.write_all(
                 &Entry {
@@ -88,7 +100,6 @@ impl Archive {
                 .encode(),
             )?;
         }
-        let mut written = BTreeSet::new();
         for SavedImage { blobs, .. } in self.images.values() {
             for document in [&blobs.manifest, &blobs.config] {
                 write_file(to, &blob_name(&Digest::of(document)), document)?;
@@ -122,7 +133,8 @@ impl Archive {
         to.write_all(TAR_END)
     }
 
-    fn write_layer(&self, to: &mut dyn Write, digest: Digest, size: u64) -> io::Result<()> {
+    /// Writes the archive's entry for one of its [`Self::layers`].
+    pub fn write_layer(&self, to: &mut dyn Write, digest: Digest, size: u64) -> io::Result<()> {
         let damaged = || {
             io::Error::other(format!(
                 "layer {digest} is damaged; remove its images and load or pull them again"

@@ -4,7 +4,7 @@
 //! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
 //! - `dump` saves and reads the output of a command, and `archive` the log of a database.
 //! - `load` turns a dump into files, in a container of `isolated`.
-//! - `state` saves and reads the snapshots of the cluster's state.
+//! - `state` saves and reads the snapshots of the cluster's state, and `state_layers` the layers of its images.
 //!
 //! Invariant: the node has a repository's secrets in memory only, and only during a call or while it archives a log there.
 
@@ -18,6 +18,7 @@ mod restore;
 mod save;
 mod snapshots;
 mod state;
+mod state_layers;
 
 pub use state::StateSnapshot;
 

@@ -1,24 +1,25 @@
 //! Snapshots of the cluster's state: `/cluster/state/cluster.backup`, `/cluster/files/DIGEST.tar` for project files, and
-//! `/cluster/images/ID.tar` for images that no registry has.
+//! `/cluster/images/*.tar` for images that no registry has, without their [layers](super::state_layers).
 //!
 //! The state is a backup file with an encryption of its own. So a node that has only the repository's key can neither
 //! read nor forge it.
 
 use super::link::{Link, Reporter};
+use super::state_layers::{self, Saved, Upload};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::{self, blocking};
 use api::model::{
     ContainerSpec, Repository, Timestamp, is_project_digest, series_restored_at, short_snapshot,
 };
-use api::proto::{SaveStateInput, SavedSnapshot, VolumeSnapshot};
+use api::proto::{SaveStateInput, SavedSnapshot, StateContent, VolumeSnapshot};
 use api::{Streaming, message};
 use distribution::Fetcher;
 use images::{LoadOptions, no_progress};
 use repository::{Backup, Folder, Forget, Keep, List, Open, PLACE, Restore, Snapshot};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -30,9 +31,14 @@ const ROOT: &str = "/cluster";
 const STATE: &str = "state";
 const FILES: &str = "files";
 const IMAGES: &str = "images";
+const LAYERS: &str = "layers";
+/// Archives with the images of the services, and with those of earlier releases.
+const PRESENT_IMAGES: &str = "present.tar";
+const PAST_IMAGES: &str = "past.tar";
 const STATE_FILE: &str = "cluster.backup";
 /// No series of volumes has such a name.
 const SCHEDULED: &str = "cluster/scheduled";
+const AFTER_RELEASE: &str = "cluster/after-release";
 const MANUAL: &str = "cluster/manual";
 
 /// Key of the metadata that names the files and images that a snapshot lacks.
@@ -57,7 +63,7 @@ fn staging(state_dir: &Path) -> io::Result<TempDir> {
     Ok(dir)
 }
 
-fn unwritable(error: io::Error) -> Status {
+pub(super) fn unwritable(error: io::Error) -> Status {
     Status::aborted(format!(
         "can't stage the snapshot in the state folder: {error}"
     ))
@@ -88,10 +94,14 @@ pub(super) async fn save(
     .await?;
     let mut saved = SavedSnapshot::default();
     reporter.show("collecting project files and images");
-    for digest in &content.digests {
+    for digest in content.digests.iter().chain(&content.past_digests) {
         if let Err(status) = node.project_files.fetch(digest).await {
-            let reason = status.message();
-            (saved.warnings).push(format!("the backup lacks project files: {reason}"));
+            if content.digests.contains(digest) {
+                saved.warnings.push(format!(
+                    "the backup lacks project files: {}",
+                    status.message()
+                ));
+            }
             continue;
         }
         let mut archive = node.project_files.open(digest)?;
@@ -99,21 +109,20 @@ pub(super) async fn save(
         let copy = move |mut file| io::copy(&mut archive, &mut file);
         blocking(move || File::create(path).and_then(copy).map_err(unwritable)).await?;
     }
-    let states = List {
-        cluster: Some(content.cluster.clone()),
-        group: None,
-        path: Some(format!("{ROOT}/{STATE}")),
-    };
-    let earlier = link.run(states, reporter).await?;
-    let last = earlier.iter().max_by_key(|it| it.place());
+    let earlier = link.run(of_cluster(&content), reporter).await?;
+    let last = earlier
+        .iter()
+        .filter(|snapshot| has_state(snapshot))
+        .max_by_key(|snapshot| snapshot.place());
     let place = last
         .and_then(Snapshot::place)
         .map_or(0, |place| place.saturating_add(1));
     let before = last.and_then(|it| it.metadata.get(UNPUBLISHED));
     let before = before.map_or("", String::as_str);
     let mut unpublished = Vec::new();
-    for image in content.images {
-        let image = ContainerSpec::try_from(image).map_err(invalid)?;
+    let mut present = Vec::new();
+    for image in &content.images {
+        let image = ContainerSpec::try_from(image.clone()).map_err(invalid)?;
         if image.pinned_image.is_none() {
             let reference: images::Reference = image.image.parse().map_err(invalid)?;
             let found = node.images.survey_unpublished(&reference).await;
@@ -126,12 +135,51 @@ pub(super) async fn save(
             }
             unpublished.push(image.image.clone());
         }
-        let lack = stage_image(&node.images, &image, dir.path().join(IMAGES)).await?;
-        (saved.warnings)
-            .extend(lack.map(|why| format!("the backup lacks the image {}: {why}", image.image)));
+        match fetch_image(&node.images, &image).await {
+            Ok(name) => present.push(name),
+            Err(why) => saved
+                .warnings
+                .push(format!("the backup lacks the image {}: {why}", image.image)),
+        }
     }
+    let mut upload = Upload {
+        link: &link,
+        reporter,
+        saved: Saved::default(),
+        template: Backup {
+            folders: Vec::new(),
+            stream: None,
+            cluster: content.cluster.clone(),
+            group: state_layers::series(&content.series_suffix),
+            host: node.hostname.clone(),
+            time: snapshots::system_time(Timestamp(content.at)),
+            tags: Vec::new(),
+            metadata: BTreeMap::new(),
+        },
+        staging: dir.path().join(LAYERS),
+    };
+    // A manual backup reads all layers again, which replaces damaged ones.
+    if content.keep > 0 {
+        upload.saved = Saved::in_snapshots(
+            earlier
+                .iter()
+                .filter(|snapshot| snapshot.group == upload.template.group),
+        );
+    }
+    let layers = save_images(
+        &node.images,
+        &mut upload,
+        present,
+        &content,
+        &dir.path().join(IMAGES),
+    )
+    .await?;
 
-    let kind = if content.keep > 0 { SCHEDULED } else { MANUAL };
+    let kind = match content.keep {
+        0 => MANUAL,
+        _ if content.is_after_release => AFTER_RELEASE,
+        _ => SCHEDULED,
+    };
     let group = format!("{kind}{}", content.series_suffix);
     let folders = [STATE, FILES, IMAGES].map(|name| Folder {
         source: dir.path().join(name),
@@ -140,17 +188,14 @@ pub(super) async fn save(
     });
     let backup = Backup {
         folders: folders.into(),
-        stream: None,
-        cluster: content.cluster.clone(),
         group: group.clone(),
-        host: node.hostname.clone(),
-        time: snapshots::system_time(Timestamp(content.at)),
-        tags: Vec::new(),
         metadata: (saved.warnings.first().into_iter())
             .map(|first| (LACKS.to_owned(), first.clone()))
             .chain([(UNPUBLISHED.to_owned(), unpublished.join(" "))])
             .chain([(PLACE.to_owned(), place.to_string())])
+            .chain(layers)
             .collect(),
+        ..upload.template
     };
     let start = Instant::now();
     let uploaded = link.run(backup, reporter).await?;
@@ -166,7 +211,7 @@ pub(super) async fn save(
     // An incomplete snapshot must not displace a complete one.
     if content.keep > 0 && saved.warnings.is_empty() {
         let forget = Forget {
-            cluster: content.cluster,
+            cluster: content.cluster.clone(),
             group,
             keep: Keep {
                 last: content.keep,
@@ -177,7 +222,7 @@ pub(super) async fn save(
             time_zone: String::new(),
             prune: content.prune,
         };
-        if let Err(status) = link.run(forget, reporter).await {
+        if let Err(status) = remove_old(&link, forget, &content, reporter).await {
             let reason = status.message();
             (saved.warnings).push(format!("can't remove the old snapshots: {reason}"));
         }
@@ -186,57 +231,111 @@ pub(super) async fn save(
     Ok(saved)
 }
 
+fn of_cluster(content: &StateContent) -> List {
+    List {
+        cluster: Some(content.cluster.clone()),
+        ..List::default()
+    }
+}
+
+fn has_state(snapshot: &Snapshot) -> bool {
+    snapshot.paths.contains(&format!("{ROOT}/{STATE}"))
+}
+
+/// Removes old snapshots of the state. A scheduled backup also removes the layers that only they have needed.
+async fn remove_old(
+    link: &Link,
+    states: Forget,
+    content: &StateContent,
+    reporter: &Reporter,
+) -> Result<(), Status> {
+    link.run(states, reporter).await?;
+    if content.is_after_release {
+        return Ok(());
+    }
+    let left = link.run(of_cluster(content), reporter).await?;
+    if let Some(layers) =
+        state_layers::unneeded(&left, &state_layers::series(&content.series_suffix))
+    {
+        link.run(layers, reporter).await?;
+    }
+    Ok(())
+}
+
+/// Saves the `present` images and those of earlier releases. Returns the metadata that names their layers.
+async fn save_images(
+    images: &Fetcher,
+    upload: &mut Upload<'_>,
+    present: Vec<String>,
+    content: &StateContent,
+    folder: &Path,
+) -> Result<BTreeMap<String, String>, Status> {
+    let mut past = Vec::new();
+    for image in content
+        .past_images
+        .iter()
+        .cloned()
+        .flat_map(ContainerSpec::try_from)
+    {
+        past.extend(fetch_image(images, &image).await.ok());
+    }
+    let mut metadata = BTreeMap::new();
+    for (file, names) in [(PRESENT_IMAGES, present), (PAST_IMAGES, past)] {
+        if names.is_empty() {
+            continue;
+        }
+        let store = images.store().clone();
+        let archive = blocking(move || {
+            store
+                .save(&names)
+                .map_err(|error| Status::aborted(error.full()))
+        })
+        .await?;
+        match upload.add(archive, folder.join(file)).await {
+            Ok((key, layers)) => drop(metadata.insert(key, layers)),
+            // The present state is worth saving without them.
+            Err(status) if file == PAST_IMAGES && !folder.join(file).exists() => {
+                tracing::warn!(
+                    reason = status.message(),
+                    "the backup lacks the images of earlier releases"
+                );
+            }
+            Err(status) => return Err(status),
+        }
+    }
+    Ok(metadata)
+}
+
 /// Returns true if an unpinned image belongs into the snapshot. If no node that is up has it, the previous snapshot's
 /// [`UNPUBLISHED`] decides.
 fn is_needed(name: &str, is_unpublished: Option<bool>, before: &str) -> bool {
     is_unpublished.unwrap_or_else(|| before.split(' ').any(|it| it == name))
 }
 
-/// Writes the archive of an image that no registry has. Returns the reason if no node supplies it.
-async fn stage_image(
-    images: &Fetcher,
-    container: &ContainerSpec,
-    folder: PathBuf,
-) -> Result<Option<String>, Status> {
+/// Brings an image to this node. Returns its name for an archive, or the reason why no node supplies it.
+async fn fetch_image(images: &Fetcher, container: &ContainerSpec) -> Result<String, String> {
     let pinned = container.pinned_image.as_ref();
-    let name = pinned.map_or(&container.image, |pin| &pin.id).clone();
-    let id = match images.in_cluster(&name, &no_progress()).await {
-        Ok(Some(image)) => image.id,
-        Ok(None) => {
-            return Ok(Some(
-                "no node that is up has it; load or build it again".into(),
-            ));
-        }
-        Err(error) => return Ok(Some(error.to_string())),
-    };
+    let name = pinned.map_or(&container.image, |pin| &pin.id);
+    let found = images
+        .in_cluster(name, &no_progress())
+        .await
+        .map_err(|error| error.to_string())?;
+    let image = found.ok_or("no node that is up has it; load or build it again")?;
+    if pinned.is_some() {
+        return Ok(image.id.to_string());
+    }
     // A name without a tag would select all tags.
-    let name = match &container.pinned_image {
-        Some(_) => id.to_string(),
-        None => name
-            .parse::<images::Reference>()
-            .map_err(invalid)?
-            .to_string(),
-    };
-    let store = images.store().clone();
-    blocking(move || {
-        let archive = match store.save(&[name]) {
-            Ok(archive) => archive,
-            Err(error) => return Ok(Some(error.full())),
-        };
-        let write = || {
-            let mut file = BufWriter::new(File::create(folder.join(format!("{}.tar", id.hex())))?);
-            archive.write(&mut file)?;
-            file.flush()
-        };
-        write().map(|()| None).map_err(unwritable)
-    })
-    .await
+    let reference = name
+        .parse::<images::Reference>()
+        .map_err(|error| error.to_string())?;
+    Ok(reference.to_string())
 }
 
 /// A snapshot of the state, on a machine that restores the cluster.
 pub struct StateSnapshot {
     link: Link,
-    id: String,
+    snapshot: Snapshot,
+    layers: Saved,
     dir: TempDir,
     state_dir: PathBuf,
     /// Id of the repository.
@@ -267,7 +366,8 @@ impl StateSnapshot {
         let dir = state_dir.to_owned();
         Ok(Self {
             link,
-            id: chosen.id.clone(),
+            snapshot: chosen.clone(),
+            layers: Saved::in_snapshots(own.clone()),
             dir: blocking(move || staging(&dir).map_err(unwritable)).await?,
             state_dir: state_dir.to_owned(),
             repository: opened.id,
@@ -280,7 +380,7 @@ impl StateSnapshot {
     async fn download(&self, name: &str) -> Result<PathBuf, Status> {
         let target = self.dir.path().join(name);
         let restore = Restore {
-            snapshot: self.id.clone(),
+            snapshot: self.snapshot.id.clone(),
             path: format!("{ROOT}/{name}"),
             target: target.clone(),
         };
@@ -321,7 +421,8 @@ impl StateSnapshot {
         .await
     }
 
-    /// Loads the images, and gives them the names under which the containers were deployed.
+    /// Loads the images, and gives them the names under which the containers were deployed. Returns the reason if only those
+    /// of earlier releases can't be loaded.
     ///
     /// # Errors
     /// If they can't be read or stored.
@@ -329,34 +430,57 @@ impl StateSnapshot {
         &self,
         images: &Fetcher,
         containers: &[ContainerSpec],
-    ) -> Result<(), Status> {
-        let (folder, store) = (self.download(IMAGES).await?, images.store().clone());
-        let failed = |error: String| Status::aborted(format!("can't load an image: {error}"));
-        blocking(move || {
-            for entry in fs::read_dir(folder)? {
-                let path = entry?.path();
-                let (file, options) = (open_plain(&path)?, LoadOptions::default());
-                let loaded = store.load("the snapshot's archive", file, &options, &no_progress());
-                loaded.map_err(|error| failed(error.full()))?;
-                fs::remove_file(path)?;
+    ) -> Result<Option<Status>, Status> {
+        let mut problem = None;
+        for entry in fs::read_dir(self.download(IMAGES).await?)? {
+            let path = entry?.path();
+            match self.load(images, &path).await {
+                Err(status) if path.ends_with(PAST_IMAGES) => problem = Some(status),
+                loaded => loaded?,
             }
-            Ok::<_, Status>(())
-        })
-        .await?;
+        }
         for container in containers {
             if let Some(pin) = &container.pinned_image
                 && let Ok(id) = pin.id.parse()
             {
                 let named = images.adopt(id, &container.image, pin).await;
-                named.map_err(|error| failed(error.to_string()))?;
+                named.map_err(|error| unloadable(&error.to_string()))?;
             }
         }
-        Ok(())
+        Ok(problem)
+    }
+
+    async fn load(&self, images: &Fetcher, file: &Path) -> Result<(), Status> {
+        let archive = self
+            .layers
+            .complete(
+                &self.link,
+                &self.snapshot,
+                file,
+                &self.dir.path().join(LAYERS),
+            )
+            .await?;
+        let store = images.store().clone();
+        blocking(move || {
+            let loaded = store.load(
+                "the snapshot's archive",
+                archive,
+                &LoadOptions::default(),
+                &no_progress(),
+            );
+            loaded.map_err(|error| unloadable(&error.full()))
+        })
+        .await?;
+        Ok(fs::remove_file(file)?)
     }
 }
 
+fn unloadable(reason: &str) -> Status {
+    Status::aborted(format!("can't load an image: {reason}"))
+}
+
 /// Opens a restored file, unless it is a link or a device.
-fn open_plain(path: &Path) -> io::Result<File> {
+pub(super) fn open_plain(path: &Path) -> io::Result<File> {
     match fs::symlink_metadata(path)?.is_file() {
         true => File::open(path),
         false => Err(io::Error::other(format!("{path:?} is no regular file"))),
@@ -365,8 +489,7 @@ fn open_plain(path: &Path) -> io::Result<File> {
 
 /// `all` is sorted by time, which decides among snapshots without a [`PLACE`].
 fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapshot, String> {
-    let path = format!("{ROOT}/{STATE}");
-    let of_state = || all.iter().filter(|it| it.paths.contains(&path));
+    let of_state = || all.iter().filter(|snapshot| has_state(snapshot));
     let found: Vec<&Snapshot> = of_state()
         .filter(|it| it.id.starts_with(id) && (cluster.is_empty() || it.cluster == cluster))
         .collect();

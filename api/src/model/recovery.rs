@@ -23,6 +23,8 @@ pub struct Recovery {
     pub by_hand: Option<BackupNote>,
     /// Times of the restores that have led to this cluster, the oldest first.
     pub restores: Vec<Timestamp>,
+    /// Last backup that followed a release, between the scheduled ones. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    pub after_release: Option<BackupNote>,
 }
 
 /// Separates the name of a series of snapshots from the time of its cluster's restore.

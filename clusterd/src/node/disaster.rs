@@ -59,7 +59,16 @@ impl Source {
         let loaded = self
             .snapshot
             .restore_images(&node.local.images, &containers);
-        loaded.await.map_err(plain)?;
+        if let Some(problem) = loaded.await.map_err(plain)? {
+            say(
+                steps,
+                &format!(
+                    "going on without the images of earlier releases: {}",
+                    problem.message()
+                ),
+            )
+            .await;
+        }
         let silent = if self.is_rehearsal {
             restored.former_nodes()
         } else {

@@ -22,7 +22,12 @@ pub fn show(state: &State) -> Backups {
         hostname: hostname(note.node),
         by_hand,
     };
-    let mut rows: Vec<BackupRow> = recovery.made.iter().map(|note| row(note, false)).collect();
+    let mut rows: Vec<BackupRow> = recovery
+        .made
+        .iter()
+        .chain(&recovery.after_release)
+        .map(|note| row(note, false))
+        .collect();
     rows.extend(recovery.by_hand.iter().map(|note| row(note, true)));
     rows.sort_by_key(|row| std::cmp::Reverse(row.note.as_ref().map(|note| note.at)));
     let failure = recovery.failure.as_ref();

@@ -1,9 +1,71 @@
 //! Schedule of backups: when the next one is due, and which old files are deleted. Pure.
 
-use api::model::{BackupNote, BackupSchedule, NodeId, Recovery, Timestamp};
+use api::model::{
+    BackupNote, BackupSchedule, LEVEL_0_6, Meta, NodeId, Recovery, Release, ReleaseResult,
+    RemovedStack, StackClone, Timeline, Timestamp,
+};
+use api::state::State;
 
 /// Pause after a failed backup, milliseconds. It is shorter if backups are more frequent.
 const RETRY_MS: u64 = 60_000;
+
+/// Longest time for which the backup of a change waits for the result of a release, so that one backup has both.
+const RESULT_WAIT_MS: u64 = 20_000;
+/// Shortest time between two backups that follow releases.
+const RELEASE_GAP_MS: u64 = 10_000;
+
+/// Returns the time of the backup that brings the newest releases to the schedule's repository, if that lacks any.
+pub fn after_release(state: &State, now: Timestamp) -> Option<Timestamp> {
+    let recovery = &state.cluster()?.recovery;
+    let repository = &recovery.schedule.as_ref()?.repository;
+    if repository.is_empty() || state.level() < LEVEL_0_6 {
+        return None;
+    }
+    let notes = recovery.made.iter().chain(&recovery.after_release);
+    let last = notes
+        .filter(|note| note.repository == *repository)
+        .max_by_key(|note| note.revision)?;
+    let unsaved = changes_of_stacks(state).filter(|meta| meta.revision > last.revision);
+    let mut due = unsaved.map(|meta| meta.updated_at.or_long_ago(now)).min()?;
+    if state
+        .records::<Release>()
+        .any(|stored| is_under_way(stored.content))
+    {
+        due = due.plus_ms(RESULT_WAIT_MS);
+    }
+    if let Some(failure) = &recovery.failure {
+        due = due.max(failure.at.or_long_ago(now).plus_ms(RETRY_MS));
+    }
+    Some(
+        due.max(last.at.or_long_ago(now).plus_ms(RELEASE_GAP_MS))
+            .max(now),
+    )
+}
+
+fn is_under_way(release: &Release) -> bool {
+    release.result == ReleaseResult::Deploying || release.is_returning()
+}
+
+/// Returns the last change of each record that says what a stack runs. Clones are not restored.
+fn changes_of_stacks(state: &State) -> impl Iterator<Item = Meta> {
+    let releases = state
+        .records::<Release>()
+        .filter(|stored| !is_under_way(stored.content));
+    releases
+        .map(|stored| (stored.content.stack.as_str(), stored.meta))
+        .chain(
+            state
+                .records::<Timeline>()
+                .map(|stored| (stored.name, stored.meta)),
+        )
+        .chain(
+            state
+                .records::<RemovedStack>()
+                .map(|stored| (stored.name, stored.meta)),
+        )
+        .filter(|(stack, _)| state.record::<StackClone>(stack).is_none())
+        .map(|(_, meta)| meta)
+}
 
 /// Returns the time until the next backup, milliseconds, or `None` without a schedule.
 pub fn due_in(recovery: &Recovery, now: Timestamp) -> Option<u64> {

@@ -1,11 +1,12 @@
 //! Scheduled backups of the cluster's state, to a folder on the leader's machine or to a repository. The state has results and
-//! failures, so that the next leader continues the schedule.
+//! failures, so that the next leader continues the schedule. A repository also gets a backup after each release.
 
 use super::Work;
+use super::state_upload::{self, Series};
 use crate::backup::key::Key;
 use crate::backup::{Maker, schedule, seal};
 use crate::leader::{Change, Leader};
-use api::model::{BackupFailure, BackupNote, BackupSchedule, Timestamp};
+use api::model::{BackupFailure, BackupNote, BackupSchedule, RecordKind, Timestamp};
 use api::proto::BackupKdf;
 use api::state::{Event, Op, State};
 use planner::jobs::agenda::History;
@@ -27,7 +28,10 @@ impl Rules for Job {
     const FINISHES: bool = true;
 
     fn due(state: &State, now: Timestamp) -> Due<Self> {
-        let next_at = (state.cluster()).and_then(|it| schedule::next(&it.recovery, now));
+        let next_at = scheduled_at(state, now)
+            .into_iter()
+            .chain(schedule::after_release(state, now))
+            .min();
         Due {
             next_at: next_at.filter(|at| *at > now),
             ..Due::new((next_at == Some(now)).then_some(Self))
@@ -39,21 +43,38 @@ impl Rules for Job {
     }
 }
 
+fn scheduled_at(state: &State, now: Timestamp) -> Option<Timestamp> {
+    schedule::next(&state.cluster()?.recovery, now)
+}
+
 impl Work for Job {
     fn matters(event: &Event, _: bool) -> bool {
-        matches!(event, Event::Cluster(..))
+        match event {
+            Event::Record(key, ..) => matches!(
+                key.kind,
+                RecordKind::Release | RecordKind::Timeline | RecordKind::RemovedStack
+            ),
+            other => matches!(other, Event::Cluster(..)),
+        }
     }
 
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
         let schedule = state.cluster().and_then(|it| it.recovery.schedule.clone());
         let schedule = schedule.ok_or_else(Failure::outdated)?;
         let to = (!schedule.repository.is_empty()).then(|| find(&state, &schedule.repository));
+        let now = rpc::now();
+        let series = if to.is_none() || scheduled_at(&state, now) == Some(now) {
+            Series::Scheduled {
+                keep: schedule.keep,
+            }
+        } else {
+            Series::AfterRelease
+        };
         drop(state);
         let made = match to {
             None => make(leader, &schedule).await,
             Some(to) => {
-                let saved =
-                    async { super::state_upload::save(leader, &*to?, schedule.keep, drop).await };
+                let saved = async { state_upload::save(leader, &*to?, series, drop).await };
                 let saved = saved.await.map(|(note, _)| note);
                 saved.map_err(|status| status.message().to_owned())
             }
@@ -63,7 +84,10 @@ impl Work for Job {
             let (at, node) = (rpc::now(), leader.local.id);
             BackupFailure { at, node, why }
         });
-        match leader.change_by(None, |it, _| Ok(record(it, &made))).await {
+        match leader
+            .change_by(None, |it, _| Ok(record(it, series, &made)))
+            .await
+        {
             Ok(gone) => remove(gone).await,
             Err(error) => tracing::warn!(%error, "the backup could not be recorded"),
         }
@@ -72,11 +96,17 @@ impl Work for Job {
 }
 
 /// Returns the change that records a result, with the files that the schedule doesn't keep.
-fn record(state: &State, made: &Result<BackupNote, BackupFailure>) -> Change<Vec<String>> {
+fn record(
+    state: &State,
+    series: Series,
+    made: &Result<BackupNote, BackupFailure>,
+) -> Change<Vec<String>> {
     let mut gone = Vec::new();
     let ops = Vec::from_iter(state.cluster().map(|cluster| {
         let mut changed = (**cluster).clone();
-        if let Ok(note) = made {
+        if let (Ok(note), Series::AfterRelease) = (made, series) {
+            changed.recovery.after_release = Some(note.clone());
+        } else if let Ok(note) = made {
             let is_node = |id| state.nodes().contains_key(&id);
             (changed.recovery.made, gone) =
                 schedule::keep(&cluster.recovery, note.clone(), is_node);

@@ -20,11 +20,22 @@ use zeroize::Zeroizing;
 const CHUNK: usize = 256 << 10;
 const DAY_MS: i64 = 86_400_000;
 
-/// Makes a backup, and removes all scheduled ones but the newest `keep`, unless that is 0.
+/// Number of the backups after releases that stay. Each has the earlier releases too.
+const KEPT_AFTER_RELEASES: u32 = 3;
+
+/// Backups with a common retention.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Series {
+    Manual,
+    Scheduled { keep: u32 },
+    AfterRelease,
+}
+
+/// Makes a backup, and removes the old ones of its series.
 pub(crate) async fn save(
     leader: &Leader,
     repository: &Repository,
-    keep: u32,
+    series: Series,
     show: impl FnMut(RepositoryReport),
 ) -> Result<(BackupNote, RepositoryReport), Status> {
     let mut session = Session::on(leader, repository, leader.local.id).await?;
@@ -33,7 +44,7 @@ pub(crate) async fn save(
     let file = seal(leader, &maker, &repository.secrets.passphrase).await?;
     let first = SaveStateInput {
         access: session.access.take(),
-        content: Some(content(&maker, keep)),
+        content: Some(content(&maker, series)),
         state: Bytes::new(),
     };
     let parts = (0..file.len()).step_by(CHUNK).map(|at| SaveStateInput {
@@ -73,29 +84,53 @@ async fn seal(leader: &Leader, maker: &Arc<Maker>, passphrase: &str) -> Result<B
     Ok(file.into())
 }
 
-fn content(maker: &Maker, keep: u32) -> StateContent {
+/// Returns the name and the build of a container's image.
+fn image_of(container: &ContainerSpec) -> api::proto::ContainerSpec {
+    let image = ContainerSpec {
+        image: container.image.clone(),
+        pinned_image: container.pinned_image.clone(),
+        ..ContainerSpec::default()
+    };
+    (&image).into()
+}
+
+fn content(maker: &Maker, series: Series) -> StateContent {
     let state = State::from_tables(maker.tables.clone());
     let templates = || state.services().values().flat_map(|it| it.templates());
     let digests = BTreeSet::from_iter(templates().flat_map(|it| it.project_digests()));
-    let images = spares::unpublished(templates())
-        .into_values()
-        .map(|container| {
-            (&ContainerSpec {
-                image: container.image.clone(),
-                pinned_image: container.pinned_image.clone(),
-                ..ContainerSpec::default()
-            })
-                .into()
-        });
+    let images = spares::unpublished(templates());
+    let past: Vec<_> = state
+        .released_specs()
+        .chain(state.removed_specs())
+        .map(|spec| &spec.template)
+        .collect();
+    let past_digests: BTreeSet<&str> = past
+        .iter()
+        .flat_map(|template| template.project_digests())
+        .collect();
+    let mut past_images = spares::unpublished(past.into_iter());
+    past_images
+        .retain(|key, container| container.pinned_image.is_some() && !images.contains_key(key));
     let mut earlier = state.cluster().into_iter().flat_map(|it| &it.recovery.made);
     StateContent {
         cluster: cluster_of(&state),
         at: maker.at.0,
+        past_digests: past_digests
+            .difference(&digests)
+            .map(ToString::to_string)
+            .collect(),
         digests: digests.into_iter().map(str::to_owned).collect(),
-        images: images.collect(),
-        keep,
+        images: images.into_values().map(image_of).collect(),
+        past_images: past_images.into_values().map(image_of).collect(),
+        keep: match series {
+            Series::Manual => 0,
+            Series::Scheduled { keep } => keep,
+            Series::AfterRelease => KEPT_AFTER_RELEASES,
+        },
+        is_after_release: series == Series::AfterRelease,
         series_suffix: series_suffix(&state),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
-        prune: (earlier.next_back()).is_some_and(|last| last.at.0 / DAY_MS != maker.at.0 / DAY_MS),
+        prune: series != Series::AfterRelease
+            && (earlier.next_back()).is_some_and(|last| last.at.0 / DAY_MS != maker.at.0 / DAY_MS),
     }
 }

@@ -3,7 +3,7 @@
 use super::reported;
 use crate::ReplyStream;
 use crate::control::Control;
-use crate::jobs::state_upload::save;
+use crate::jobs::state_upload::{Series, save};
 use api::model::Timestamp;
 use api::proto::{BackUpStateRequest, BackUpVolumeRequest, RepositoryReport};
 use api::state::State;
@@ -73,7 +73,7 @@ pub async fn start_for_state(
     let repository = control.read(|state| find(state, &request.repository));
     let (repository, own) = (repository.await??, control.clone());
     Ok(reported(control, |show| async move {
-        let (note, report) = save(&own, &repository, 0, show).await?;
+        let (note, report) = save(&own, &repository, Series::Manual, show).await?;
         crate::control::backups::change(&own, report, |recovery| {
             recovery.by_hand = Some(note.clone())
         })

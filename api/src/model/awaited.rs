@@ -1,6 +1,6 @@
 //! Data that a cluster still lacks after its restore from a repository.
 
-use super::{ClusterVolume, NodeId, VolumeRestore};
+use super::{ClusterVolume, NodeId, Timestamp, VolumeRestore};
 use crate::wire::Proto;
 use serde::Serialize;
 
@@ -19,6 +19,9 @@ pub struct AwaitedCopy {
     pub snapshot: String,
     /// Node to which this copy, or other data of its services, is restored.
     pub to: Option<NodeId>,
+    /// Time whose data is wanted; absent for the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
 }
 
 impl ClusterVolume {

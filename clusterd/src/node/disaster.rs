@@ -4,7 +4,7 @@ use super::Node;
 use super::recover::{Steps, say};
 use agent::StateSnapshot;
 use anyhow::{Result, anyhow};
-use api::model::Repository;
+use api::model::{Repository, Timestamp};
 use api::proto::RestoreSource;
 use manager::recovery::Restored;
 use tonic::Status;
@@ -13,6 +13,8 @@ use tonic::Status;
 pub(super) struct Source {
     repository: Repository,
     snapshot: StateSnapshot,
+    /// Time whose releases and data the stacks get.
+    at: Option<Timestamp>,
     /// The original cluster still runs.
     pub is_rehearsal: bool,
 }
@@ -44,6 +46,7 @@ impl Source {
             Self {
                 repository,
                 snapshot,
+                at: source.at.map(Timestamp),
                 is_rehearsal: source.is_rehearsal,
             },
             file,
@@ -52,6 +55,10 @@ impl Source {
 
     /// Puts project files and images on this machine, and makes the volumes of `restored` wait for their data.
     pub async fn prepare(self, node: &Node, restored: &mut Restored, steps: &Steps) -> Result<()> {
+        let returned = self
+            .at
+            .map(|at| restored.return_to(at, &self.snapshot.volumes, rpc::now()))
+            .transpose()?;
         say(steps, "restoring project files").await;
         self.snapshot.restore_files().await.map_err(plain)?;
         say(steps, "restoring images").await;
@@ -81,6 +88,12 @@ impl Source {
             &silent,
             rpc::now(),
         )?;
+        if let Some(returned) = &returned {
+            restored.await_data_of(returned, rpc::now())?;
+            for line in &returned.lines {
+                say(steps, line).await;
+            }
+        }
         if self.is_rehearsal {
             for name in restored.rehearse(rpc::now())? {
                 let text = format!(

@@ -9,7 +9,10 @@ use api::model::{
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
+use planner::deploy::removed_stack;
+use planner::refusal::Refusal;
 use planner::repositories::generation;
+use planner::restore::cluster_at;
 use raft_store::recover::NewStore;
 use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::{observe, plugin_of, policies, put, writes_remotely};
@@ -27,7 +30,89 @@ pub(crate) struct Found<'a> {
     pub lost: BTreeSet<&'a str>,
 }
 
+/// The result of [`Restored::return_to`].
+pub struct Returned {
+    at: Timestamp,
+    /// Volumes that had no data at that time.
+    later_volumes: BTreeSet<String>,
+    /// One line for each stack.
+    pub lines: Vec<String>,
+}
+
+fn unreachable_time(refusal: Refusal) -> RecoverError {
+    RecoverError::Time(refusal.text.to_string())
+}
+
 impl Restored {
+    /// Gives each stack the release of a time. Call it before [`Self::await_data`].
+    ///
+    /// # Errors
+    /// If the release or the data of that time is gone.
+    pub fn return_to(
+        &mut self,
+        at: Timestamp,
+        snapshots: &[VolumeSnapshot],
+        now: Timestamp,
+    ) -> Result<Returned, RecoverError> {
+        let mut returned = Returned {
+            at,
+            later_volumes: BTreeSet::new(),
+            lines: Vec::new(),
+        };
+        for stack in cluster_at::stacks(&self.state(), at) {
+            let (revival, _) =
+                removed_stack::revive(&self.state(), &stack, now).map_err(unreachable_time)?;
+            self.apply(revival, now)?;
+            let planned = cluster_at::plan(&self.state(), &stack, snapshots, at, now, rand::random)
+                .map_err(unreachable_time)?;
+            self.apply(planned.ops, now)?;
+            returned.lines.push(planned.text);
+            returned.later_volumes.extend(planned.later_volumes);
+        }
+        Ok(returned)
+    }
+
+    /// Lets the volumes wait for their data of that time. Call it after [`Self::await_data`].
+    ///
+    /// # Errors
+    /// If workers are left, whose volumes would keep their present data.
+    pub fn await_data_of(
+        &mut self,
+        returned: &Returned,
+        now: Timestamp,
+    ) -> Result<(), RecoverError> {
+        if !self.kept.is_empty() {
+            return Err(RecoverError::Time(format!(
+                "--at can't return the data of workers that still run ({}); restore without it, and then roll each stack back with --data --at",
+                self.kept.join(", ")
+            )));
+        }
+        let state = self.state();
+        let observed = observe(&state);
+        let mut ops = Vec::new();
+        for volume in state
+            .volumes()
+            .values()
+            .filter(|volume| !volume.awaited.is_empty())
+        {
+            if returned.later_volumes.contains(&volume.name)
+                || observed.demand.services(&volume.name).is_empty()
+            {
+                continue;
+            }
+            let mut volume = ClusterVolume::clone(volume);
+            for awaited in &mut volume.awaited {
+                awaited.at = Some(returned.at);
+            }
+            ops.push(put(volume));
+        }
+        self.apply(ops, now)
+    }
+
+    fn state(&self) -> State {
+        State::from_tables(self.fresh.tables.clone())
+    }
+
     /// Returns the workers whose machines accept no connection.
     pub async fn silent_workers(&self) -> Vec<NodeId> {
         let own = &self.fresh.own;
@@ -225,6 +310,7 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
                 repository: repository.into(),
                 snapshot: snapshot.into(),
                 to: None,
+                at: None,
             });
         };
         for (copy, lost) in copies.iter().filter(|(_, it)| is_gone(it.node)) {
@@ -292,6 +378,7 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
                 repository: String::new(),
                 snapshot: String::new(),
                 to: None,
+                at: None,
             });
         }
         (awaited != volume.awaited).then(|| ClusterVolume {

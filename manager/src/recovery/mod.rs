@@ -55,6 +55,9 @@ pub enum RecoverError {
     /// The state refuses the change.
     #[error("the state can't be restored: {0}")]
     Refused(#[from] ApplyError),
+    /// The stacks can't return to the time that the user has named.
+    #[error("{0}")]
+    Time(String),
     /// The new certificate can't be issued.
     #[error(transparent)]
     Ca(#[from] CaError),

@@ -170,6 +170,7 @@ fn a_task_that_waits_for_an_awaited_copy_names_the_resume() {
     let (mut cluster, db) = database();
     let mut volume = observe(&cluster.state).volumes.remove("data").unwrap();
     volume.awaited.push(AwaitedCopy {
+        at: None,
         copy: String::new(),
         hostname: "node1".into(),
         from: Some(NodeId(1)),

@@ -12,6 +12,7 @@ use api::proto::restore_input::Input;
 use api::proto::{GetInfoRequest, RecoverDone, RestoreInput, RestoreSource, RestoreStart};
 
 pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
+    let at = args.at.as_deref().map(time::parse_restore_time).transpose()?;
     let info = client.daemon().get_info(GetInfoRequest {}).await?;
     let info = info.into_inner();
     // An earlier release would drop the option without an error.
@@ -19,6 +20,11 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
         .version
         .split('.')
         .map_while(|it| it.parse::<u32>().ok());
+    ensure!(
+        at.is_none() || version.clone().take(2).ge([0, 6]),
+        "--at: this machine runs clusterd {}; upgrade it first",
+        info.version
+    );
     ensure!(
         !args.rehearse || version.take(2).ge([0, 3]),
         "--rehearse: this machine runs clusterd {}; upgrade it first",
@@ -51,6 +57,7 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
         source: Some(RestoreSource {
             repository: Some((&repository).into()),
             snapshot: args.snapshot.unwrap_or_default(),
+            at,
             is_rehearsal: args.rehearse,
         }),
     };
@@ -60,7 +67,7 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
         .restore(tokio_stream::iter([RestoreInput { input }])))
     .await?;
     let done = recovery::follow(steps.into_inner()).await;
-    output::line(summary(&done.context("can't restore the cluster")?)?)?;
+    output::line(summary(&done.context("can't restore the cluster")?, at)?)?;
     output::line(match args.rehearse {
         true => {
             format!(
@@ -85,13 +92,19 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     data::restore(client, Vec::new()).await
 }
 
-fn summary(done: &RecoverDone) -> Result<String> {
+fn summary(done: &RecoverDone, at: Option<i64>) -> Result<String> {
     let mut lines = vec![format!(
         "Cluster {} is restored as it was at {}, with this machine ({}) as its only manager.",
         api::convert::cluster_id(&done.cluster_id)?,
         time::format_timestamp(done.created_at),
         done.addr
     )];
+    if let Some(at) = at {
+        lines.push(format!(
+            "Its stacks return to their releases and data of {}.",
+            time::format_timestamp(at)
+        ));
+    }
     if !done.dropped.is_empty() {
         let nodes = output::join(&done.dropped);
         lines.push(format!("The nodes that don't answer are removed: {nodes}."));

@@ -32,6 +32,7 @@ needs a further machine, join it and run `clusterctl restore --resume`.
 Examples:
   clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys
   clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys --rehearse
+  clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys --at 14:31:50
   clusterctl restore --resume
   clusterctl restore /root/cluster.backup
   clusterctl restore --advertise-addr 192.168.205.10 /root/cluster.backup")]
@@ -40,7 +41,7 @@ pub struct Args {
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["from", "resume"],
-        conflicts_with_all = ["from", "resume", "snapshot", "no_data", "rehearse", "start_empty", "keys_file", "region", "ca_file"]
+        conflicts_with_all = ["from", "resume", "at", "snapshot", "no_data", "rehearse", "start_empty", "keys_file", "region", "ca_file"]
     )]
     file: Option<PathBuf>,
     /// Restore from the repository at this location: s3:https://HOST/BUCKET[/PREFIX], or the absolute path of a folder
@@ -49,6 +50,14 @@ pub struct Args {
     /// Id of the state's snapshot, or its beginning [default: the latest]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
+    /// Bring back the releases and the data of this time, such as 14:31:50 or 10m (ago) [default: the newest]
+    #[arg(
+        long,
+        value_name = "TIME",
+        requires = "from",
+        conflicts_with = "resume"
+    )]
+    at: Option<String>,
     /// Leave the volumes for --resume, so that other machines can join first
     #[arg(long)]
     no_data: bool,

@@ -1,6 +1,7 @@
 //! Plans the restores that a cluster still lacks after it was restored as a whole.
 
 use super::backup::standby_choice;
+use super::point_in_time::{data_at, reaches};
 use super::snapshots;
 use crate::lookup;
 use crate::refusal::Refusal;
@@ -160,6 +161,9 @@ fn snapshot_of<'l>(
                 .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
     };
     let all = || listings.values().flatten().flatten().filter(is_wanted);
+    if let Some(at) = awaited.at {
+        return snapshot_at(state, name, all().collect(), at.0);
+    }
     let volume = state.volumes().get(name).map(AsRef::as_ref);
     let lost = volume.and_then(|it| Some((it, it.copy_on(awaited.from?)?)));
     let ranking = snapshots::ranked(state, name, lost, all());
@@ -204,6 +208,29 @@ fn snapshot_of<'l>(
             "run {command}," => restore_empty(&name)
         )
         .and(snapshots::dump_cure(&best.id, name).leading("and then "))),
+    }
+}
+
+/// Does the same for the data of a time.
+fn snapshot_at<'l>(
+    state: &State,
+    name: &str,
+    mut all: Vec<&'l VolumeSnapshot>,
+    at: i64,
+) -> Result<(&'l VolumeSnapshot, Option<i64>), Message> {
+    all.sort_by_key(|snapshot| snapshot.at);
+    let found = data_at(state, name, all.iter().copied().cloned().collect(), at)
+        .map_err(|refusal| refusal.text)?;
+    let id = found.map(|found| api::model::ReleaseData::from(found.data).snapshot);
+    match all
+        .into_iter()
+        .find(|snapshot| Some(&snapshot.id) == id.as_ref())
+    {
+        Some(snapshot) => Ok((snapshot, reaches(snapshot, name, at).then_some(at))),
+        None => Err(message!(
+            "it has no backup from before {}", api::text::format_timestamp(at);
+            "for its newest one, run {command}" => volume_restore(None, &name)
+        )),
     }
 }
 

@@ -66,6 +66,14 @@ impl Replay<'_> {
             .await?
         {
             FetchedLog::Exact(positions) => positions,
+            FetchedLog::WrongClock { at } => {
+                let cause = message!(
+                    "the clock of the database in {} was ahead at {}, so the commits of that time can't be told apart",
+                    data_title(self.source), format_timestamp(until);
+                    "choose {}, or a time after the next backup in {command}", format_timestamp(at) => volume_snapshots(Some(self.source))
+                );
+                return Err(refusal(Code::FailedPrecondition, cause));
+            }
             FetchedLog::Ends { position, at } => {
                 return Err(self.gap(&base.archive, (position, at), until).await);
             }

@@ -26,6 +26,8 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(3);
 const LATE: Duration = Duration::from_secs(30);
 /// Time between the empty pieces of an idle database.
 const IDLE_MS: i64 = 300_000;
+/// Step back of the database's clock that ends an archive.
+const CLOCK_STEP_MS: i64 = 1_000;
 /// Amount of log after which the slot advances, also while more is waiting.
 const ROUND_BYTES: u64 = 256 << 20;
 /// Time for which ended work waits for the shutdown of its database, and the limit of its last upload.
@@ -140,6 +142,10 @@ impl<'a> Shipper<'a> {
             self.limited_for = Some(room);
         }
         let last = match self.continuation(server, &facts).await? {
+            Some(last) if last.until.saturating_sub(facts.now) > CLOCK_STEP_MS => {
+                self.end_after_clock_step(last, &facts).await?;
+                return Ok(None);
+            }
             Some(last) => last,
             None => {
                 slot::create(server, archive.line).await?;
@@ -171,6 +177,29 @@ impl<'a> Shipper<'a> {
             || !(0..IDLE_MS).contains(&facts.now.saturating_sub(last.until));
         self.last = Some(last);
         Ok((!is_due || self.upload(end, facts.now).await?).then_some(facts.now))
+    }
+
+    /// Completes an archive whose times are no longer in order, and marks it. The next round begins a new one.
+    async fn end_after_clock_step(&mut self, last: Span, facts: &Facts) -> Result<(), Trouble> {
+        tracing::warn!(
+            volume = self.archive.name,
+            "the database's clock was set back, so a new archive begins"
+        );
+        let span = Span::correction(&last.archive, facts.now);
+        let end = facts.flushed.unwrap_or(last.end);
+        let wrong_time = last.until;
+        self.last = Some(last);
+        while !self.upload(end, wrong_time).await? {}
+        let marked = self
+            .archive
+            .link()
+            .ask(Ship {
+                folder: Default::default(),
+                span,
+            })
+            .await?;
+        self.archive.broken.send_replace(marked.archive);
+        Ok(())
     }
 
     /// Advances the slot, and returns the state of the server.

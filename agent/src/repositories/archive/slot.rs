@@ -13,7 +13,7 @@ pub(super) const HELD_BYTES_MIN: u64 = 64 << 20;
 /// The state of a server.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Facts {
-    /// Milliseconds since the epoch. Read before `flushed`.
+    /// Milliseconds since the epoch. All commits that were confirmed before this time precede `flushed`.
     pub now: i64,
     /// Position up to which the log is on the disk; absent on a replica.
     pub flushed: Option<u64>,
@@ -91,6 +91,9 @@ fn own_slots() -> String {
 }
 
 /// Lets the server delete the log that is `archived`, except for its last segment, and returns the server's state.
+///
+/// With `synchronous_commit = off`, confirmed commits may be only in memory. So if the insert position is ahead of the disk, a
+/// synchronous commit of an empty message writes them.
 pub(super) async fn advance(server: &Server, archived: Option<&Span>) -> Result<Facts, Trouble> {
     let (own, (archive, end)) = (
         own_slots(),
@@ -100,8 +103,12 @@ pub(super) async fn advance(server: &Server, archived: Option<&Span>) -> Result<
     let statements = format!(
         "select pg_replication_slot_advance(slot_name, {position}) from {own}
             and slot_name = '{SLOT_PREFIX}{archive}' and restart_lsn < {position} and wal_status <> 'lost';
+        select floor(extract(epoch from now()) * 1000)::bigint as now_ms \\gset
+        set synchronous_commit = local;
+        select pg_logical_emit_message(true, 'clusterd', '')
+            where case when not pg_is_in_recovery() then pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn() end;
         select jsonb_build_object(
-            'now', floor(extract(epoch from now()) * 1000)::bigint,
+            'now', :now_ms,
             'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() - '0/0' end,
             'slots', (select jsonb_agg(jsonb_build_object(
                 'archive', right(slot_name, 48), 'position', case when wal_status <> 'lost' then restart_lsn - '0/0' end)) from {own}),

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! wal/ARCHIVE/SPAN     a piece: the log of a few seconds, compressed and encrypted together with its name
+//! wal/ARCHIVE/SPAN     a correction, if the span is at the last position: the archive has ended, because its clock was set back
 //! snapshot /wal/SPAN   a fold: the log of many pieces as one file, which restic can read
 //! snapshot of files    a base, if its metadata has a `Base`
 //! ```
@@ -40,6 +41,21 @@ pub struct Span {
 }
 
 impl Span {
+    /// Returns the mark that ends an archive whose clock was set back to `now`.
+    pub fn correction(archive: &str, now: i64) -> Self {
+        Self {
+            archive: archive.into(),
+            start: u64::MAX,
+            end: u64::MAX,
+            until: now,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_correction(&self) -> bool {
+        self.start == u64::MAX
+    }
+
     pub(crate) fn name(&self) -> String {
         let Self {
             archive,
@@ -177,7 +193,19 @@ impl Catalog {
     pub fn spans_of<'a>(&'a self, archive: &'a str) -> impl Iterator<Item = &'a Span> {
         self.spans
             .iter()
-            .filter(move |span| span.archive == archive)
+            .filter(move |span| span.archive == archive && !span.is_correction())
+    }
+
+    /// Returns the time to which the database's clock was set back after a base. The later times in its archive are wrong.
+    pub fn clock_correction(&self, snapshot: &Snapshot, base: &Base) -> Option<i64> {
+        let own = self
+            .spans
+            .iter()
+            .filter(|span| span.archive == base.archive && span.is_correction());
+        // A time before the base comes from a clock that has been reset.
+        own.map(|span| span.until)
+            .filter(|at| *at > snapshot.at())
+            .min()
     }
 
     /// Returns one cluster's bases of a volume, the oldest first.
@@ -194,13 +222,16 @@ impl Catalog {
         let all = || self.spans_of(&base.archive);
         let run = run(all(), base.position);
         let end = run.last().map_or(base.position, |span| span.end);
+        let limit = self.clock_correction(snapshot, base).unwrap_or(i64::MAX);
         Reach {
             archive: base.archive.clone(),
             until: run
                 .iter()
-                .map(|span| span.until)
+                .map(|span| span.until.min(limit))
                 .fold(snapshot.at(), i64::max),
-            last: all().map(|span| span.until).fold(snapshot.at(), i64::max),
+            last: all()
+                .map(|span| span.until.min(limit))
+                .fold(snapshot.at(), i64::max),
             is_whole: all().all(|span| span.end <= end),
         }
     }
@@ -247,7 +278,8 @@ impl Catalog {
             }
         }
         let is_expired = |span: &&Span| {
-            bases.iter().any(|(_, base)| base.archive == span.archive)
+            !span.is_correction()
+                && bases.iter().any(|(_, base)| base.archive == span.archive)
                 && !ranges.iter().any(|(of, start, end)| {
                     **of == span.archive && span.end >= *start && span.start <= *end
                 })

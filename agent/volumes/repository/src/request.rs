@@ -336,6 +336,8 @@ pub enum FetchedLog {
     Exact(std::ops::Range<u64>),
     /// The log is missing or damaged after this position and time.
     Ends { position: u64, at: i64 },
+    /// The commits after this time have their dates from a clock that was ahead.
+    WrongClock { at: i64 },
 }
 
 /// Checks that all snapshots are complete.

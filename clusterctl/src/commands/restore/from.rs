@@ -12,7 +12,11 @@ use api::proto::restore_input::Input;
 use api::proto::{GetInfoRequest, RecoverDone, RestoreInput, RestoreSource, RestoreStart};
 
 pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
-    let at = args.at.as_deref().map(time::parse_restore_time).transpose()?;
+    let at = args
+        .at
+        .as_deref()
+        .map(time::parse_restore_time)
+        .transpose()?;
     let info = client.daemon().get_info(GetInfoRequest {}).await?;
     let info = info.into_inner();
     // An earlier release would drop the option without an error.

@@ -42,6 +42,8 @@ pub struct Commits {
     pub last_at: i64,
     /// End of the first later commit. Nothing after it is read.
     pub later: Option<u64>,
+    /// Time of that commit in milliseconds since the epoch; 0 without one.
+    pub later_at: i64,
 }
 
 impl Commits {
@@ -128,7 +130,10 @@ impl Commits {
         // `COMMIT` and `COMMIT PREPARED`.
         if manager == 1 && matches!(kind & 0x70, 0x00 | 0x30) {
             match commit_time_us(&self.head) {
-                at_us if at_us > self.until_us => self.later = Some(self.position),
+                at_us if at_us > self.until_us => {
+                    self.later = Some(self.position);
+                    self.later_at = at_us / 1_000;
+                }
                 at_us => (self.cut, self.last_at) = (self.position, at_us / 1_000),
             }
         }

@@ -13,7 +13,7 @@ use crate::parallel;
 use crate::postgres::{Commits, DataFolder, Log};
 use crate::request::{FetchLog, FetchedLog, Phase};
 
-/// With `synchronous_commit = off`, a commit reaches the log up to 600 ms after its time.
+/// In archives of 0.5.0 with `synchronous_commit = off`, a commit reaches the log up to 600 ms after its time.
 const FLUSH_DELAY_MS: i64 = 1_000;
 const COPY_BYTES: u64 = 1 << 20;
 
@@ -25,6 +25,8 @@ struct Writer<'a> {
     uncommitted: File,
     /// All commits up to this time are written.
     covered: i64,
+    /// A later time comes from a wrong clock.
+    trusted_until: i64,
     /// Positions of the download, for its progress.
     start: u64,
     end: u64,
@@ -47,6 +49,7 @@ pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Res
         commits: Commits::new(base.position, log.segment_bytes, *until),
         uncommitted: tempfile::tempfile_in(folder.path()).map_err(files)?,
         covered: snapshot.at(),
+        trusted_until: i64::MAX,
         start: base.position,
         end: base.position,
         folder: &folder,
@@ -59,14 +62,31 @@ pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Res
         let last = spans
             .iter()
             .position(|span| span.until >= until.saturating_add(FLUSH_DELAY_MS));
-        spans.truncate(last.map_or(usize::MAX, |last| last + 1));
+        let correction = catalog.clock_correction(&snapshot, &base);
+        if let (Some(last), None) = (last, correction) {
+            spans.truncate(last + 1);
+        }
         writer.end = spans.last().map_or(writer.end, |span| span.end);
+        writer.trusted_until = correction.unwrap_or(i64::MAX);
         match writer.read(session, &spans) {
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Damaged) => {}
             Err(error) if error.kind == ErrorKind::Invalid => break,
             result => result?,
         }
-        if writer.commits.later.is_some() || writer.covered >= *until {
+        // A commit that a wrong clock has dated may be an earlier one.
+        if let Some(correction) = correction
+            && writer.commits.later_at > correction
+            && writer.covered < *until
+        {
+            return Ok(FetchedLog::WrongClock {
+                at: writer.covered.max(writer.commits.last_at - 1),
+            });
+        }
+        let is_read_whole = correction.is_some()
+            && catalog
+                .spans_of(&base.archive)
+                .all(|span| span.end <= writer.commits.position);
+        if is_read_whole || writer.commits.later.is_some() || writer.covered >= *until {
             return Ok(FetchedLog::Exact(
                 writer.commits.cut..writer.commits.later.unwrap_or(u64::MAX),
             ));
@@ -102,7 +122,9 @@ impl Writer<'_> {
                 if position != span.end {
                     return Err(end_of_log());
                 }
-                self.covered = self.covered.max(span.until);
+                if span.until <= self.trusted_until {
+                    self.covered = self.covered.max(span.until);
+                }
             }
         }
         Ok(())

@@ -28,6 +28,10 @@ const BASE_WAIT_MS: i64 = 86_400_000;
 
 /// Uploads one piece after the other, so that an interruption leaves no gap.
 pub(super) fn ship(store: &dyn Store, cipher: &Cipher, request: &Ship) -> Result<Span> {
+    if request.span.is_correction() {
+        write_piece(store, cipher, &request.span, &[])?;
+        return Ok(request.span.clone());
+    }
     let folder = DataFolder::open(&request.folder, "".as_ref()).map_err(files)?;
     let (log, whole) = (folder.log().map_err(files)?, &request.span);
     let mut start = whole.start;
@@ -51,17 +55,21 @@ pub(super) fn ship(store: &dyn Store, cipher: &Cipher, request: &Ship) -> Result
             tail,
             ..whole.clone()
         };
-        let content = [
-            piece.name().into_bytes(),
-            zstd::bulk::compress(&bytes, 1).map_err(files)?,
-        ]
-        .concat();
-        store.write(&piece.piece_path(), vec![cipher.encrypt(&content).into()])?;
+        write_piece(store, cipher, &piece, &bytes)?;
         if end == whole.end {
             return Ok(piece);
         }
         start = end;
     }
+}
+
+fn write_piece(store: &dyn Store, cipher: &Cipher, piece: &Span, bytes: &[u8]) -> Result<()> {
+    let content = [
+        piece.name().into_bytes(),
+        zstd::bulk::compress(bytes, 1).map_err(files)?,
+    ]
+    .concat();
+    store.write(&piece.piece_path(), vec![cipher.encrypt(&content).into()])
 }
 
 /// Returns the log in a piece, or `None` if the piece is missing or damaged.

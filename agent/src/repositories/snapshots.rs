@@ -2,7 +2,7 @@
 //! metadata.
 
 use api::model::{Descent, Labels, Timestamp, is_folder, series_restored_at};
-use api::proto::{ArchivedLog, SnapshotPart, VolumeSnapshot};
+use api::proto::{ArchivedLog, DatabaseFacts, SnapshotPart, VolumeSnapshot};
 use repository::{PLACE, Snapshot};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -115,6 +115,11 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
             is_empty: snapshot.sizes.get(path).is_some_and(|size| size.bytes == 0),
             bytes: snapshot.sizes.get(path).map(|size| size.bytes),
             descent: descent_of(snapshot, name).as_ref().map(Into::into),
+            database: snapshot.database(path).map(|database| DatabaseFacts {
+                system_id: database.system_id,
+                major_version: database.major_version,
+                wal_bytes: database.wal_bytes,
+            }),
             log: snapshot.logs.get(path).map(|log| ArchivedLog {
                 archive: log.archive.clone(),
                 until: log.until,

@@ -127,6 +127,18 @@ pub struct DataCopy {
     pub until: Option<Timestamp>,
     /// The snapshot's archive lacks only the last seconds of the volume.
     pub is_following: bool,
+    /// Present if the files are known to have a PostgreSQL database.
+    pub database: Option<DatabaseFacts>,
+}
+
+/// The PostgreSQL database in a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Proto)]
+pub struct DatabaseFacts {
+    /// Number that `initdb` has chosen.
+    pub system_id: u64,
+    pub major_version: u32,
+    /// Size of `pg_wal`, which grows and shrinks with the load.
+    pub wal_bytes: u64,
 }
 
 impl DataCopy {
@@ -156,6 +168,7 @@ impl DataCopy {
                 .unwrap_or_default(),
             until: snapshot.log_end(name).map(Timestamp),
             is_following: false,
+            database: part.database.and_then(|facts| facts.try_into().ok()),
         })
     }
 
@@ -261,7 +274,27 @@ impl DataCopy {
 
     /// Returns true if it has more than `factor` times the data of another copy.
     fn exceeds(&self, other: &Self, factor: u64) -> bool {
-        (self.bytes.zip(other.bytes)).is_some_and(|(own, other)| own > other.saturating_mul(factor))
+        let sizes = self
+            .bytes_without_wal()
+            .zip(other.bytes_without_wal())
+            .or(self.bytes.zip(other.bytes));
+        sizes.is_some_and(|(own, other)| own > other.saturating_mul(factor))
+    }
+
+    fn bytes_without_wal(&self) -> Option<u64> {
+        Some(self.bytes?.saturating_sub(self.database?.wal_bytes))
+    }
+
+    /// Returns true if its database was created anew since an earlier copy. An upgrade and the loading of a dump do that on purpose.
+    fn is_reset_since(&self, earlier: &Self) -> bool {
+        let (Some(own), Some(old)) = (self.database, earlier.database) else {
+            return false;
+        };
+        let is_restored = self.descent.is_continued && self.line() != earlier.line();
+        own.system_id != old.system_id
+            && own.major_version == old.major_version
+            && !is_restored
+            && earlier.generation.is_some()
     }
 }
 
@@ -272,6 +305,8 @@ pub enum Doubt {
     Empty,
     /// The last copy has less than half the data of an earlier one.
     Shrunk,
+    /// The database was created anew, whatever its size.
+    Reset,
     /// Another line has more data.
     MoreData,
     /// The volume was restored from the best copy, and has had later data before.
@@ -293,6 +328,9 @@ impl Doubt {
             Self::Shrunk => {
                 format!("the last copy of {title} has less than half the data of an earlier one")
             }
+            Self::Reset => format!(
+                "the database in {title} was created anew, and an earlier copy has the former one"
+            ),
             Self::MoreData => format!(
                 "{title} has started anew, and a copy from before that has more data than the last one"
             ),
@@ -475,6 +513,14 @@ fn choose(copies: &[DataCopy], current: Option<&Line>) -> Option<(usize, BTreeSe
         other(&|it| it.generation.is_none() && it.cluster != last.cluster && it.at > last.at)
     {
         return beside(at, Doubt::LaterElsewhere);
+    }
+    let mut pairs = copies
+        .windows(2)
+        .take_while(|pair| last.at.since_ms(pair[0].at) < RECENT_MS);
+    if let Some(at) =
+        pairs.position(|pair| pair[0].line() == last.line() && pair[0].is_reset_since(&pair[1]))
+    {
+        return beside(at + 1, Doubt::Reset);
     }
     let mut recent = own
         .windows(2)

@@ -6,6 +6,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
+use crate::postgres::Identity;
 use crate::request::{Keep, Size, Snapshot};
 
 /// Returns the same value for all times of one hour, day, week, month or year.
@@ -76,6 +77,17 @@ pub fn before_loss<'a>(
     };
     let all = held.chain(previous);
     Vec::from_iter(all.filter(|old| old.sizes.get(path).is_some_and(is_larger)))
+}
+
+/// Returns true if `path` has the database of an `old` snapshot, with at least half of its data apart from the WAL.
+pub fn has_lost_only_wal(old: &Snapshot, path: &str, now: Size, database: Identity) -> bool {
+    let (Some(size), Some(before)) = (old.sizes.get(path), old.database(path)) else {
+        return false;
+    };
+    before.system_id == database.system_id
+        && size.files / 2 <= now.files
+        && size.bytes.saturating_sub(before.wal_bytes) / 2
+            <= now.bytes.saturating_sub(database.wal_bytes)
 }
 
 #[cfg(test)]

@@ -250,3 +250,28 @@ fn the_first_copy_after_an_empty_start_is_needed() {
     let needed = BTreeSet::from_iter(ranking.needed().filter_map(|it| it.descent.place));
     assert_eq!(needed, [1, 2, 4].into());
 }
+
+fn database(place: u64, system_id: u64, data_bytes: u64, wal_bytes: u64) -> DataCopy {
+    DataCopy {
+        database: Some(DatabaseFacts {
+            system_id,
+            major_version: 17,
+            wal_bytes,
+        }),
+        ..own(1, place, data_bytes + wal_bytes)
+    }
+}
+
+#[test]
+fn a_database_is_judged_by_its_identity_and_not_by_its_wal() {
+    for (last, doubt) in [
+        (database(2, 7, 100, 16), None),
+        (database(2, 7, 30, 1_000), Some(Doubt::Shrunk)),
+        (database(2, 8, 100, 1_000), Some(Doubt::Reset)),
+    ] {
+        assert_eq!(
+            rank(vec![database(1, 7, 100, 1_000), last], None).doubt,
+            doubt
+        );
+    }
+}

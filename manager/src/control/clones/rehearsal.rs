@@ -289,7 +289,8 @@ pub(super) fn flaw(
         .is_some_and(|archive| !archive.trouble.is_empty());
     // Only a check can tell an intended deletion from a loss.
     let doubt = ranking.doubt.filter(|doubt| {
-        *doubt == Doubt::MoreData || *doubt == Doubt::Shrunk && copy.policy.options.check.is_empty()
+        *doubt == Doubt::MoreData
+            || matches!(doubt, Doubt::Shrunk | Doubt::Reset) && copy.policy.options.check.is_empty()
     });
     Some(
         if *bytes == Some(0) || ranking.doubt == Some(Doubt::Empty) {

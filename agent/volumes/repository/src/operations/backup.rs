@@ -15,6 +15,7 @@ use super::{Session, blobs};
 use crate::child::{failure, progress};
 use crate::error::{ErrorKind, Result, damaged, lost};
 use crate::keep;
+use crate::postgres::Identity;
 use crate::request::{Backup, Phase, Saved, Size};
 
 const METADATA_BYTES_MAX: usize = 1 << 20;
@@ -72,7 +73,15 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     }
     let mut held = BTreeSet::new();
     for (path, &size) in &sizes {
-        let old = keep::before_loss(&series.snapshots, &series.held, path, size);
+        let mut old = keep::before_loss(&series.snapshots, &series.held, path, size);
+        let folder = request.folders.iter().find(|folder| folder.path == *path);
+        if let Some(database) = folder.and_then(|folder| Identity::find(&folder.source)) {
+            old.retain(|old| !keep::has_lost_only_wal(old, path, size, database));
+            request.metadata.insert(
+                Identity::key(path),
+                serde_json::to_string(&database).expect("valid JSON"),
+            );
+        }
         held.extend(old.iter().map(|old| (path.clone(), old.id.clone())));
     }
     let record = serde_json::to_string(&Record { sizes, held }).expect("valid JSON");

@@ -36,6 +36,8 @@ pub struct DataFolder {
 /// The content of `global/pg_control`.
 #[derive(Debug, Clone, Copy)]
 pub struct Control {
+    /// Number that `initdb` has chosen.
+    pub system_id: u64,
     /// Position of the last checkpoint's record.
     pub checkpoint: u64,
     pub timeline: u32,
@@ -164,11 +166,24 @@ impl DataFolder {
             .saturating_mul(1_000)
             .saturating_add(written.mtime_nsec() / 1_000_000);
         Ok(Control {
+            system_id: number(&bytes, 0, 8),
             checkpoint: number(&bytes, 32, 8),
             timeline: number(&bytes, 48, 4) as u32,
             written_at,
             is_shut_down: number(&bytes, 16, 4) == 1,
         })
+    }
+
+    /// Returns the size of the log's files.
+    pub(super) fn wal_bytes(&self) -> u64 {
+        let names = self.names("pg_wal").unwrap_or_default();
+        let files = names
+            .iter()
+            .flat_map(|name| self.file(&format!("pg_wal/{name}"), false));
+        files
+            .flat_map(|file| file.metadata())
+            .map(|meta| meta.len())
+            .sum()
     }
 
     /// Returns the archives that have a replication slot here.

@@ -2,9 +2,11 @@
 
 mod commits;
 mod folder;
+mod identity;
 
 pub(crate) use commits::{Commits, has_foreign_page};
 pub use folder::{Control, DataFolder, Log};
+pub use identity::Identity;
 
 /// Beginning of the names of our replication slots. The rest is the identity of the archive.
 pub const SLOT_PREFIX: &str = "clusterd_";

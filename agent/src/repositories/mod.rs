@@ -282,6 +282,14 @@ impl Repositories for RepositoryService {
         Ok(Response::new(FlushedArchive { at }))
     }
 
+    async fn catch_up_standby(
+        &self,
+        request: Request<api::proto::CatchUpRequest>,
+    ) -> Reply<FlushedArchive> {
+        let at = archive::standby::catch_up(&self.0.node, request.into_inner()).await?;
+        Ok(Response::new(FlushedArchive { at }))
+    }
+
     async fn end_archive(&self, request: Request<ArchiveRequest>) -> Reply<Done> {
         archive::end(&self.0.node, request.into_inner()).await?;
         Ok(Response::new(Done {}))

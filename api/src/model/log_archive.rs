@@ -11,6 +11,9 @@ use serde::Serialize;
 /// Stands for the end of an archive in place of a time.
 pub const LATEST: i64 = i64::MAX;
 
+/// Milliseconds for which a failover waits for the rest of an archive.
+pub const CATCH_UP_MS: u64 = 20_000;
+
 /// State of a copy's archive, as its node reports it. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
 pub struct LogArchive {

@@ -241,13 +241,20 @@ pub struct Promotion {
     pub from: String,
     /// Other nodes whose standbys have a later instant, or one of unknown age. These are set aside.
     pub newer: Vec<NodeId>,
+    /// End of the WAL archive, if the standby has received all of it. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed_until: Option<Timestamp>,
 }
 
 impl Promotion {
     /// Returns the instant and its age at the decision, for messages.
     #[must_use]
     pub fn instant(&self) -> String {
-        instant_text(self.taken_at, self.at)
+        let copy = instant_text(self.taken_at, self.at);
+        match self.replayed_until {
+            Some(_) => format!("{copy} and all later commits in its WAL archive"),
+            None => copy,
+        }
     }
 }
 

@@ -299,7 +299,9 @@ pub fn enter(
         let mut volume = volume.clone();
         match step {
             MoveStep::Done => {
-                if let Some(promotion) = &moving.promotion {
+                if let Some(promotion) = &moving.promotion
+                    && promotion.replayed_until.is_none()
+                {
                     super::archives::note_failover(&mut volume, moving.from, promotion.at);
                 }
                 continue_line(&mut volume, moving, observed.place);

@@ -2,7 +2,7 @@
 //!
 //! - `server` finds the database of a volume and runs SQL there, and `slot` has the statements and decisions about the slot.
 //! - `shipper` uploads the log, and `upkeep` folds and examines the archive.
-//! - `replay` brings a restored base to a time.
+//! - `replay` brings a restored base to a time, and `standby` a standby copy to the end of the archive.
 //!
 //! The leader starts the work, which continues without it until the list of retained data no longer names the volume's line.
 
@@ -10,6 +10,7 @@ pub(super) mod replay;
 mod server;
 mod shipper;
 mod slot;
+pub(super) mod standby;
 mod upkeep;
 
 use super::invalid;

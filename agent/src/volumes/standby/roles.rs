@@ -7,6 +7,21 @@ use api::model::{CopyId, Timestamp};
 use std::fs;
 
 impl Volumes {
+    /// Returns the files of a standby copy, for a change before its promotion. If that is undone, the next round compares all files.
+    pub(crate) fn open_standby(&self, name: &str) -> Result<std::path::PathBuf, VolumeError> {
+        self.with_standbys(&[name], || {
+            let store = self.store(name);
+            store
+                .settle()
+                .map_err(failed(name))?
+                .ok_or_else(|| VolumeError::OtherInstant(name.to_owned()))?;
+            remove(&store.index)
+                .and_then(|_| sync_dir(&store.dir))
+                .map_err(failed(name))?;
+            Ok(store.data)
+        })
+    }
+
     /// Makes a standby copy the volume with the identity `id`. Sets another volume of this name aside.
     ///
     /// # Errors

@@ -98,6 +98,7 @@ operations! {
     LastPiece -> Option<Span>,
     Fold -> (),
     FetchLog -> FetchedLog,
+    CatchUp -> i64,
 }
 
 /// Opens the repository, which proves location, keys and passphrase.
@@ -338,6 +339,16 @@ pub enum FetchedLog {
     Ends { position: u64, at: i64 },
     /// The commits after this time have their dates from a clock that was ahead.
     WrongClock { at: i64 },
+}
+
+/// Adds an archive's log to a copy of its running database, and returns the time at which that log ends. The copy stays usable
+/// after a failure.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CatchUp {
+    pub volume: PathBuf,
+    pub archive: String,
+    /// Nothing is written after this time, since the database may start then.
+    pub deadline: SystemTime,
 }
 
 /// Checks that all snapshots are complete.

@@ -193,6 +193,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Repositories/Fill", Access::Manager, Change),
     ("Repositories/Switch", Access::Manager, Change),
     ("Repositories/Archive", Access::Manager, Change),
+    ("Repositories/CatchUpStandby", Access::Manager, Change),
     ("Repositories/FlushArchive", Access::Manager, Change),
     ("Repositories/EndArchive", Access::Manager, Change),
     ("Repositories/LendFolder", Access::Manager, Change),

@@ -181,12 +181,21 @@ fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Op
     let last = last.filter(|last| last.step == MoveStep::Done)?;
     let promotion = last.promotion.as_ref()?;
     let severity = event_severity(promotion.at, now)?;
+    let loss = match promotion.replayed_until {
+        Some(until) => format!(
+            "has all commits of its WAL archive, which ends at {}",
+            api::text::format_timestamp(until.0)
+        ),
+        None => format!(
+            "lacks at most the last {} of changes",
+            seconds_text(promotion.at.since_ms(promotion.taken_at))
+        ),
+    };
     let cause = format!(
-        "volume {} has failed over from node {} to node {}, and lacks at most the last {} of changes",
+        "volume {} has failed over from node {} to node {}, and {loss}",
         volume.name,
         promotion.from,
         volume.copy_on(last.to)?.hostname,
-        seconds_text(promotion.at.since_ms(promotion.taken_at))
     );
     let cure = match volumes.state.nodes().contains_key(&last.from) {
         true => {

@@ -1,5 +1,6 @@
 //! The steps of moves that need the nodes: the rounds of copying, and the deletion of the copy that is left.
 
+mod catch_up;
 mod discard;
 mod transfer;
 

@@ -110,6 +110,15 @@ impl Transfer {
     /// Runs one round for each volume.
     async fn round(&self, leader: &Leader, is_final: bool) -> Result<(), Status> {
         if let Some(promotion) = &self.moving.promotion {
+            // A user who forces a promotion beside the living volume wants the older copy.
+            if !promotion.is_forced {
+                futures_util::future::join_all(
+                    self.copies
+                        .iter()
+                        .map(|copy| super::catch_up::run(leader, &self.moving, &copy.name)),
+                )
+                .await;
+            }
             return calls::activate(leader, &self.to, &self.copies, promotion.taken_at).await;
         }
         if self.moving.uses_standby {

@@ -211,6 +211,7 @@ pub fn begin(
             message: Message::default(),
             uses_standby: true,
             promotion: Some(Promotion {
+                replayed_until: None,
                 taken_at: best.taken_at,
                 source: *source,
                 at: now,

@@ -100,6 +100,7 @@ pub fn perform(
         AnyOperation::Ship(_) => unreachable!("it needs no session"),
         AnyOperation::LastPiece(last) => json(archive::last_piece(&session, &last.archive)?),
         AnyOperation::Fold(fold) => archive::fold(&session, &fold).and_then(json),
+        AnyOperation::CatchUp(request) => json(archive::catch_up(&session, &request)?),
         AnyOperation::FetchLog(fetch) => json(archive::fetch(&session, &fetch)?),
     }?;
     locks.release();

@@ -345,6 +345,7 @@ fn losses() -> Scenes {
             "A volume has failed over",
             status(|it| {
                 let promotion = Promotion {
+                    replayed_until: None,
                     taken_at: Timestamp(EARLIER.0 - 25_000),
                     source: CopyId(7),
                     at: EARLIER,

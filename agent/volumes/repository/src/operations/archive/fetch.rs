@@ -1,8 +1,9 @@
-//! Writes an archive's log into a restored base, up to the last commit before a time.
+//! Writes an archive's log into a restored base, up to the last commit before a time, or all of it into a standby copy.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::time::SystemTime;
 
 use super::{AT_ONCE, catalog, read_or_remove};
 use crate::archive::{Span, run};
@@ -11,7 +12,7 @@ use crate::error::{Error, ErrorKind, Result, files};
 use crate::operations::{Session, restore, snapshots};
 use crate::parallel;
 use crate::postgres::{Commits, DataFolder, Log};
-use crate::request::{FetchLog, FetchedLog, Phase};
+use crate::request::{CatchUp, FetchLog, FetchedLog, Phase};
 
 /// In archives of 0.5.0 with `synchronous_commit = off`, a commit reaches the log up to 600 ms after its time.
 const FLUSH_DELAY_MS: i64 = 1_000;
@@ -27,6 +28,8 @@ struct Writer<'a> {
     covered: i64,
     /// A later time comes from a wrong clock.
     trusted_until: i64,
+    /// Time after which nothing may be written.
+    deadline: Option<SystemTime>,
     /// Positions of the download, for its progress.
     start: u64,
     end: u64,
@@ -44,17 +47,8 @@ pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Res
         .base(&restored.path)
         .ok_or_else(|| ErrorKind::NotFound.error("no archived log follows the snapshot"))?;
     let folder = DataFolder::open(&restored.target, &base.folder).map_err(files)?;
-    let log = folder.log().map_err(files)?;
-    let mut writer = Writer {
-        commits: Commits::new(base.position, log.segment_bytes, *until),
-        uncommitted: tempfile::tempfile_in(folder.path()).map_err(files)?,
-        covered: snapshot.at(),
-        trusted_until: i64::MAX,
-        start: base.position,
-        end: base.position,
-        folder: &folder,
-        log,
-    };
+    let mut writer = Writer::new(&folder, base.position, *until)?;
+    writer.covered = snapshot.at();
     // A fold may replace pieces meanwhile.
     for _ in 0..3 {
         let catalog = catalog(session)?;
@@ -98,7 +92,63 @@ pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Res
     })
 }
 
-impl Writer<'_> {
+pub(in crate::operations) fn catch_up(session: &Session, request: &CatchUp) -> Result<i64> {
+    let folder = DataFolder::find(&request.volume)
+        .into_iter()
+        .find(|folder| folder.archives().contains(&request.archive));
+    let folder =
+        folder.ok_or_else(|| ErrorKind::NotFound.error("the copy is older than the archive"))?;
+    let control = folder.control().map_err(files)?;
+    // After a clean shutdown, PostgreSQL replays nothing.
+    if control.is_shut_down {
+        return Err(ErrorKind::Invalid.error("the database was stopped when it was copied"));
+    }
+    let catalog = catalog(session)?;
+    let last = catalog
+        .spans_of(&request.archive)
+        .max_by_key(|span| (span.end, span.until))
+        .ok_or_else(end_of_log)?;
+    let mut writer = Writer::new(&folder, control.checkpoint, i64::MAX)?;
+    writer.deadline = Some(request.deadline);
+    writer.end = last.end.max(writer.start);
+    writer.read(
+        session,
+        &run(catalog.spans_of(&request.archive), control.checkpoint),
+    )?;
+    if writer.commits.position < last.end {
+        return Err(ErrorKind::Damaged.error("the archived log has a gap"));
+    }
+    nix::unistd::syncfs(folder.dir()).map_err(|errno| files(io::Error::from(errno)))?;
+    Ok(last.until.max(writer.commits.last_at))
+}
+
+impl<'a> Writer<'a> {
+    /// Returns a writer of the commits from a position up to a time.
+    fn new(folder: &'a DataFolder, position: u64, until: i64) -> Result<Self> {
+        let log = folder.log().map_err(files)?;
+        Ok(Self {
+            commits: Commits::new(position, log.segment_bytes, until),
+            uncommitted: tempfile::tempfile_in(folder.path()).map_err(files)?,
+            covered: 0,
+            trusted_until: i64::MAX,
+            deadline: None,
+            start: position,
+            end: position,
+            folder,
+            log,
+        })
+    }
+
+    fn write(&self, position: u64, bytes: &[u8]) -> io::Result<()> {
+        if self
+            .deadline
+            .is_some_and(|deadline| SystemTime::now() > deadline)
+        {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        self.log.write(position, bytes)
+    }
+
     fn read(&mut self, session: &Session, spans: &[&Span]) -> Result<()> {
         let download = |span: &&Span| {
             span.fold
@@ -165,10 +215,10 @@ impl Writer<'_> {
             let mut bytes = vec![0; COPY_BYTES.min(start - position) as usize];
             self.uncommitted
                 .read_exact_at(&mut bytes, position - former_cut)?;
-            self.log.write(position, &bytes)?;
+            self.write(position, &bytes)?;
         }
         let (committed, rest) = new.split_at((self.commits.cut - start) as usize);
-        self.log.write(start, committed)?;
+        self.write(start, committed)?;
         self.uncommitted.write_all_at(rest, 0)
     }
 }

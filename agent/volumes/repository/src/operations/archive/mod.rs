@@ -3,7 +3,7 @@
 mod fetch;
 mod fold;
 
-pub(super) use fetch::fetch;
+pub(super) use fetch::{catch_up, fetch};
 pub(super) use fold::fold;
 
 use std::collections::BTreeSet;

@@ -136,7 +136,8 @@ impl Locks {
                         ..LockFile::default()
                     });
                 if other.is_stale(now.duration_since(file.modified).unwrap_or_default()) {
-                    self.store.remove(&path)?;
+                    // A bucket may refuse all deletions, and a stale lock does no harm.
+                    let _ = self.store.remove(&path);
                 } else if other.exclusive || mode == Mode::Exclusive {
                     return Ok(Some(other));
                 }

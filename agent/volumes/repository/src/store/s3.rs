@@ -71,7 +71,7 @@ impl S3 {
             let client = found.map_or(&self.client, |(_, client)| client);
             let failure = match self.runtime.block_on(request(client)) {
                 Ok(answer) => break Some(answer),
-                Err(error) => s3_errors::classify(&self.bucket, &error),
+                Err(error) => s3_errors::classify(&self.bucket, &self.access.access_key.0, &error),
             };
             let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
             match failure {

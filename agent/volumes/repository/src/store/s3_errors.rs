@@ -21,7 +21,7 @@ pub enum Failure {
     Permanent(Error),
 }
 
-pub fn classify(bucket: &Bucket, error: &object_store::Error) -> Failure {
+pub fn classify(bucket: &Bucket, access_key: &str, error: &object_store::Error) -> Failure {
     let causes = || std::iter::successors(Some(error as &dyn StdError), |&error| error.source());
     if let Some(OtherRegion(region)) = causes().find_map(|cause| cause.downcast_ref()) {
         return Failure::OtherRegion(region.clone());
@@ -30,7 +30,7 @@ pub fn classify(bucket: &Bucket, error: &object_store::Error) -> Failure {
         let cause = causes().last().map(ToString::to_string);
         return of_connection(bucket, &cause.unwrap_or_default());
     }
-    of_response(bucket, &error.to_string())
+    of_response(bucket, access_key, &error.to_string())
 }
 
 fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
@@ -48,7 +48,7 @@ fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
     ))
 }
 
-fn of_response(bucket: &Bucket, text: &str) -> Failure {
+fn of_response(bucket: &Bucket, access_key: &str, text: &str) -> Failure {
     let Bucket { endpoint, name, .. } = bucket;
     let status = (text.split_once("status code: "))
         .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok())
@@ -83,7 +83,8 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
         (403, _) => (
             ErrorKind::Denied,
             format!(
-                "{endpoint} denies access ({answer}): the keys must allow listing, reading, writing and deleting in the bucket {name}"
+                "{endpoint} denies access ({answer}{}): the account must be within its limits, and the keys must allow listing, reading, writing and deleting in the bucket {name}",
+                explanation(text, access_key).unwrap_or_default()
             ),
         ),
         (507, _) => {
@@ -106,6 +107,16 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
         true => Failure::Temporary(kind.error(message)),
         false => Failure::Permanent(kind.error(message)),
     }
+}
+
+/// Returns the server's own message without the access key, as the end of a list.
+fn explanation(text: &str, access_key: &str) -> Option<String> {
+    let (message, _) = text.split_once("<Message>")?.1.split_once('<')?;
+    let words: Vec<&str> = message
+        .split_whitespace()
+        .filter(|word| !word.contains(access_key))
+        .collect();
+    Some(format!(", {:?}", format!("{:.200}", words.join(" "))))
 }
 
 pub fn wrong_region(bucket: &Bucket, region: &str) -> Error {

@@ -24,6 +24,10 @@ use super::s3_errors::{OtherRegion, element};
 const SILENCE_MAX: Duration = Duration::from_mins(5);
 /// The same for locks, which expire, and for the first request, which may have a wrong location.
 const SHORT_SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The same for a piece of a database's log, behind which all later commits wait. The kernel buffers an upload, so a large piece
+/// also gets the time that it takes at a low rate.
+const WAL_SILENCE_MAX: Duration = Duration::from_secs(5);
+const SLOW_BYTES_PER_SECOND: u64 = 100_000;
 /// An upload makes progress with each piece that the connection accepts.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -58,12 +62,16 @@ impl HttpService for Transport {
 impl Transport {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, AnyError> {
         let (head, body) = request.into_parts();
+        let is_upload = head.method == Method::PUT;
         let silence = match head.uri.path().rsplit('/').collect::<Vec<_>>()[..] {
             [super::CONFIG, ..] | [_, "locks", ..] => SHORT_SILENCE_MAX,
+            [_, _, crate::archive::FOLDER, ..] if is_upload => {
+                WAL_SILENCE_MAX
+                    + Duration::from_secs(body.content_length() as u64 / SLOW_BYTES_PER_SECOND)
+            }
             _ => SILENCE_MAX,
         };
         let silent = || format!("the server was silent for {} s", silence.as_secs());
-        let is_upload = head.method == Method::PUT;
         let mut request = self.client.request(head.method, head.uri.to_string());
         request = request.headers(head.headers);
         let progress = Arc::new(Notify::new());

@@ -56,6 +56,7 @@ pub(crate) async fn collect(node: &NodeContext) -> Result<(), Status> {
         }
         volumes.collect_incoming();
         volumes.collect_restores();
+        crate::repositories::caches::collect(&volumes);
         io::Result::Ok(())
     })
     .await

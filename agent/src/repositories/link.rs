@@ -52,6 +52,9 @@ impl Link {
         let mut link = Self::direct(repository);
         link.access.relay = borrowed.as_ref().map(|borrowed| borrowed.socket.clone());
         link._borrowed = borrowed;
+        if link.is_bucket() {
+            link.access.cache = super::caches::open(&node.volumes, &link.access.id);
+        }
         Ok(link)
     }
 
@@ -67,6 +70,7 @@ impl Link {
             ca: repository.ca,
             id: repository.id,
             relay: None,
+            cache: None,
         };
         Self {
             name: repository.name,
@@ -83,6 +87,10 @@ impl Link {
         }
         self.access.passphrase = Secret::default();
         Ok(self)
+    }
+
+    pub fn is_bucket(&self) -> bool {
+        self.access.location.starts_with("s3:")
     }
 
     /// Runs a short operation.

@@ -9,6 +9,7 @@
 //! Invariant: the node has a repository's secrets in memory only, and only during a call or while it archives a log there.
 
 mod archive;
+pub(crate) mod caches;
 mod dump;
 mod isolated;
 mod link;

@@ -51,7 +51,17 @@ pub(super) async fn run(
         (None, Some(command)) => {
             save_dump(node, &link, (&request, command), reporter, &mut saved).await
         }
-        (None, None) => save(node, &link, (&request, options), reporter, &mut saved).await,
+        (None, None) => {
+            save(
+                node,
+                archives,
+                &link,
+                (&request, options),
+                reporter,
+                &mut saved,
+            )
+            .await
+        }
     };
     // The next attempt gets the space of the snapshots that the policy no longer keeps, and of this one's data.
     if let Err(failure) = &made
@@ -230,6 +240,7 @@ fn new_backup(
 /// Saves a new snapshot, and enters its times and remarks in `saved`.
 async fn save(
     node: &NodeContext,
+    archives: &Archives,
     link: &Link,
     (request, options): (&SaveRequest, Options),
     reporter: &Reporter,
@@ -264,9 +275,9 @@ async fn save(
             .archived
             .iter()
             .find(|archived| archived.name == *name);
-        if let Some(base) = archived
-            .and_then(|archived| rpc::blocking(|| archive::base(&staged.path, part, archived)))
-        {
+        if let Some(base) = archived.and_then(|archived| {
+            rpc::blocking(|| archive::base(&staged.path, part, archived, &archives.preload(name)))
+        }) {
             backup.metadata.insert(
                 Base::key(&snapshots::path_of(name)),
                 serde_json::to_string(&base).map_err(invalid)?,

@@ -33,6 +33,7 @@ pub(super) fn read(
             "keep" => backup.keep = keep(report, key),
             "before_release" => backup.before_release = key.flag(report).unwrap_or_default(),
             "point_in_time" => backup.point_in_time_ms = window(report, key),
+            "archive_every" => options.archive_every_ms = archive_interval(report, key),
             "before" => options.before = command(report, key),
             "after" => options.after = command(report, key),
             "dump" => options.dump = command(report, key),
@@ -170,6 +171,18 @@ fn window(report: &mut Report<'_>, field: &Field<'_>) -> Option<u64> {
         );
     }
     ms
+}
+
+fn archive_interval(report: &mut Report<'_>, field: &Field<'_>) -> Option<u64> {
+    let ms = duration::read(report, field)?;
+    if !(3_000..=300_000).contains(&ms) {
+        report.refuse_with(
+            field,
+            "the time between uploads is out of range",
+            "give one from 3s to 5m",
+        );
+    }
+    Some(ms)
 }
 
 fn limit(report: &mut Report<'_>, field: &Field<'_>) -> Option<u64> {

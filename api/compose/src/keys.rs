@@ -266,6 +266,7 @@ pub(super) const BACKUP: Keys = Keys::new(&[
     "keep",
     "before_release",
     "point_in_time",
+    "archive_every",
     "before",
     "after",
     "service",

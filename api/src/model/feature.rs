@@ -62,6 +62,7 @@ impl Feature {
     pub const BIN: Self = Self::new(LEVEL_0_5, "--bin");
     pub const ACKNOWLEDGE: Self = Self::new(LEVEL_0_5, "volume acknowledge");
 
+    pub const ARCHIVE_INTERVAL: Self = Self::new(LEVEL_0_6, "archive_every");
     pub const ASSETS: Self = Self::new(LEVEL_0_6, "x-assets");
     pub const PARTIAL_DEPLOY: Self = Self::new(LEVEL_0_6, "--only");
     pub const BUILD_CONTEXTS: Self = Self::new(LEVEL_0_6, "additional_contexts");
@@ -284,10 +285,12 @@ impl BackupPolicy {
             service: _,
             timeout_ms: _,
             stop: _,
+            archive_every_ms,
             max_pause_ms: _,
             binds: _,
         } = options;
         newest(&[
+            Feature::ARCHIVE_INTERVAL.used_if(archive_every_ms.is_some()),
             Feature::DUMP_POLICY.used_if(!dump.is_empty()),
             Feature::BEFORE_RELEASE.used_if(*before_release),
             Feature::POINT_IN_TIME.used_if(point_in_time_ms.is_some()),

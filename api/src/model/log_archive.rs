@@ -34,13 +34,17 @@ pub struct LogArchive {
     pub trouble: Message,
     /// `trouble` says why the volume has no database that can be archived.
     pub is_unsuitable: bool,
+    /// The repository's files are gone. Needs [`LEVEL_0_6`](super::LEVEL_0_6), like the next field.
+    pub is_emptied: bool,
+    /// Problems that don't stop the uploads.
+    pub warnings: Vec<String>,
 }
 
 impl LogArchive {
     /// Returns true if a restore would lack only the last seconds.
     #[must_use]
     pub fn is_following(&self) -> bool {
-        !self.base.is_empty() && self.trouble.is_empty()
+        !self.base.is_empty() && self.trouble.is_empty() && !self.is_emptied
     }
 }
 

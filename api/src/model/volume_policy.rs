@@ -113,6 +113,9 @@ pub struct BackupOptions {
     /// Command that judges the restored data in a rehearsal; empty for none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub check: Vec<String>,
+    /// Milliseconds between the uploads of a WAL archive; absent for 3 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_every_ms: Option<u64>,
 }
 
 impl BackupOptions {

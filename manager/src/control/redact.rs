@@ -83,7 +83,7 @@ fn hide_service(service: &mut proto::Service, found: &mut Vec<String>) {
 fn hide_policy(policy: &mut proto::VolumePolicy, found: &mut Vec<String>) {
     for options in policy.backup.iter_mut().flat_map(|it| &mut it.options) {
         #[rustfmt::skip]
-        let BackupOptions { before, after, dump, load, check, service: _, timeout_ms: _, stop: _, max_pause_ms: _, binds: _ } = options;
+        let BackupOptions { before, after, dump, load, check, service: _, timeout_ms: _, stop: _, max_pause_ms: _, archive_every_ms: _, binds: _ } = options;
         for words in [before, after, dump, load, check] {
             hide_words(words, 0, found);
         }

@@ -4,7 +4,9 @@ use super::Work;
 use crate::leader::Leader;
 use crate::leader::repositories::Session;
 use api::convert::id_bytes;
-use api::model::{CopyId, LogArchive, NodeId, NodeState, ServiceId, Timestamp, is_folder};
+use api::model::{
+    CopyId, LEVEL_0_6, LogArchive, NodeId, NodeState, ServiceId, Timestamp, is_folder,
+};
 use api::proto::{ArchiveRequest, FlushArchiveRequest};
 use api::state::{Event, State};
 use api::text::printable;
@@ -23,6 +25,7 @@ pub struct Job {
     volume: String,
     node: NodeId,
     writers: Vec<ServiceId>,
+    every_ms: Option<u64>,
     /// Line of the data, and name and revision of the repository. `None` removes the replication slot.
     wanted: Option<(CopyId, String, u64)>,
 }
@@ -75,6 +78,7 @@ impl Rules for Job {
                         node: on.node,
                         writers,
                         wanted,
+                        every_ms: own.and_then(|own| own.policy.options.archive_every_ms),
                     }));
                 }
             }
@@ -99,6 +103,7 @@ impl Work for Job {
             cluster: cluster_of(&state),
             name: self.volume.clone(),
             writers: Vec::from_iter(self.writers.iter().map(|id| id_bytes(id.0))),
+            every_ms: self.every_ms,
             ..ArchiveRequest::default()
         };
         let Some((line, name, _)) = &self.wanted else {
@@ -152,6 +157,7 @@ impl Work for Job {
                 )
                 .await;
         }
+        let has_details = state.level() >= LEVEL_0_6;
         drop(state);
         let mut session = Session::on(leader, &repository, self.node).await?;
         (request.access, request.known) = (session.access.take(), Some((&known).into()));
@@ -164,7 +170,7 @@ impl Work for Job {
             let report: LogArchive = report
                 .and_then(|report| report.try_into().ok())
                 .ok_or_else(Failure::outdated)?;
-            let checked = LogArchive {
+            let mut checked = LogArchive {
                 line: new.line,
                 repository: name.clone(),
                 id: report
@@ -175,8 +181,18 @@ impl Work for Job {
                     .collect(),
                 base: format!("{:.64}", printable(&report.base)),
                 trouble: report.trouble.printable(1_000),
+                warnings: report
+                    .warnings
+                    .iter()
+                    .take(2)
+                    .map(|text| format!("{:.1000}", printable(text)))
+                    .collect(),
                 ..report
             };
+            if !has_details {
+                checked.is_emptied = false;
+                checked.warnings.clear();
+            }
             self.store(leader, Some(checked)).await?;
             tokio::time::sleep(Duration::from_millis(Self::SETTLE_MS)).await;
         }

@@ -29,7 +29,7 @@ use rpc::messages::refusal;
 use server::{Server, Trouble};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -59,6 +59,12 @@ struct Archive {
     examine: Notify,
     /// Identity of the last archive that the upkeep has found broken.
     broken: watch::Sender<String>,
+    /// Shortest time between two uploads that nobody has requested.
+    every_ms: AtomicU64,
+    /// Libraries that a replay needs; see [`Base::preload`].
+    preload: watch::Sender<String>,
+    /// Error of a fold that keeps failing.
+    fold_failure: watch::Sender<Option<String>>,
     /// Last piece that was uploaded.
     uploaded: watch::Sender<Span>,
     /// Weight of the pieces since the last fold.
@@ -141,6 +147,9 @@ impl Archives {
         if let Some(archive) = running.get(&name).and_then(Weak::upgrade) {
             if archive.line == line && archive.link().name == orders.0.name {
                 archive.orders.send_replace(orders);
+                archive
+                    .every_ms
+                    .store(request.every_ms.unwrap_or(0), Ordering::Relaxed);
                 archive.examine.notify_one();
                 return Ok((archive.report.subscribe(), archive.stop.clone()));
             }
@@ -157,6 +166,9 @@ impl Archives {
             flushes,
             examine: Notify::new(),
             broken: watch::Sender::default(),
+            every_ms: AtomicU64::new(request.every_ms.unwrap_or(0)),
+            preload: watch::Sender::default(),
+            fold_failure: watch::Sender::default(),
             uploaded: watch::Sender::default(),
             unfolded: AtomicU32::new(upkeep::FOLD_WEIGHT),
             folding: self.folding.clone(),
@@ -179,6 +191,14 @@ impl Archives {
             shipper.finish().await;
         });
         Ok((reports, stop))
+    }
+
+    /// Returns the libraries that a replay of a volume's log needs.
+    pub fn preload(&self, name: &str) -> String {
+        let archive = self.lock().get(name).and_then(Weak::upgrade);
+        archive
+            .map(|archive| archive.preload.borrow().clone())
+            .unwrap_or_default()
     }
 
     /// Lets the work on a volume look for new bases and gaps.
@@ -249,7 +269,12 @@ pub(super) async fn end(node: &NodeContext, request: ArchiveRequest) -> Result<(
 }
 
 /// Returns the database in the files of a backup, if it has a slot of its present line. Blocks.
-pub(super) fn base(files: &Path, part: &SnapshotPart, settings: &ArchivedPart) -> Option<Base> {
+pub(super) fn base(
+    files: &Path,
+    part: &SnapshotPart,
+    settings: &ArchivedPart,
+    preload: &str,
+) -> Option<Base> {
     let line = Descent::try_from(part.descent.clone()?).ok()?.line?;
     let bases = DataFolder::find(files).into_iter().filter_map(|folder| {
         let archive = folder
@@ -270,6 +295,7 @@ pub(super) fn base(files: &Path, part: &SnapshotPart, settings: &ArchivedPart) -
                 folder: folder.subpath,
                 position: control.checkpoint,
                 window_ms: settings.window_ms,
+                preload: preload.to_owned(),
                 images: settings.images.clone(),
             },
         ))

@@ -28,7 +28,7 @@ use tonic::{Code, Status};
 const REPLAY: &str = r#"
 echo "select 'replayed=' || (pg_last_wal_replay_lsn() - '0/0')" | postgres --single -D /replay -c config_file=/dev/null \
     -c restore_command=false -c recovery_target_timeline=current -c hot_standby=off -c fsync=off \
-    -c session_preload_libraries= -c shared_buffers=256MB -c huge_pages=off -c wal_recycle=off \
+    -c session_preload_libraries= -c shared_preload_libraries="$PRELOAD" -c shared_buffers=256MB -c huge_pages=off -c wal_recycle=off \
     -c wal_level=logical -c track_commit_timestamp=on -c max_prepared_transactions=1000 -c max_replication_slots=100 \
     -c search_path=pg_catalog -c log_min_messages=fatal -c log_line_prefix= template1"#;
 
@@ -82,7 +82,7 @@ impl Replay<'_> {
         reporter.show("replaying the database's log");
         let path = self.restored.target.join(&base.folder);
         let reached = self
-            .with_any_image([&base.images, self.images].concat(), &path)
+            .with_any_image([&base.images, self.images].concat(), &path, &base.preload)
             .await?;
         if !exact.contains(&reached) || !folder.control().map_err(refused)?.is_shut_down {
             let (title, time) = (data_title(self.source), format_timestamp(until));
@@ -136,7 +136,12 @@ impl Replay<'_> {
     }
 
     /// Returns the position at which the replay has ended. An image of another major version changes nothing.
-    async fn with_any_image(&self, names: Vec<String>, folder: &Path) -> Result<u64, Status> {
+    async fn with_any_image(
+        &self,
+        names: Vec<String>,
+        folder: &Path,
+        preload: &str,
+    ) -> Result<u64, Status> {
         let (fetcher, progress) = (&self.node.images, images::no_progress());
         let (mut tried, mut failure, mut missing) = (Vec::new(), None, String::new());
         // No registry is asked while the cluster has an image to try.
@@ -151,7 +156,7 @@ impl Replay<'_> {
             match found {
                 Ok(Some(image)) if !tried.contains(&image.id) => {
                     tried.push(image.id);
-                    match in_container(self.node, &image, folder).await {
+                    match in_container(self.node, &image, folder, preload).await {
                         Ok(position) => return Ok(position),
                         Err(status) => failure = failure.or(Some(status)),
                     }
@@ -169,12 +174,14 @@ async fn in_container(
     node: &Arc<NodeContext>,
     image: &Image,
     folder: &Path,
+    preload: &str,
 ) -> Result<u64, Status> {
     let owner = fs::metadata(folder).map_err(refused)?;
     let user = format!("{}:{}", owner.uid(), owner.gid());
     let spec = ContainerSpec {
         entrypoint: Some(vec!["/bin/sh".into(), "-c".into()]),
         command: Some(vec![format!("{FIND_PROGRAMS}{REPLAY}")]),
+        env: vec![format!("PRELOAD={preload}")],
         user: Some(user.clone()),
         working_dir: Some("/".into()),
         cap_drop: vec!["ALL".into()],

@@ -123,9 +123,9 @@ impl Server {
                     };
                     match server.sql("").await {
                         Ok(_) => return Ok(server),
-                        Err(error @ Trouble::Failed(_)) => trouble = error,
                         // Another program that mounts the volume.
-                        Err(_) => {}
+                        Err(error) if error == no_programs() => {}
+                        Err(error) => trouble = error,
                     }
                 }
             }
@@ -201,11 +201,29 @@ async fn psql(
             .unwrap_or_default()
             .into()),
         NOT_FOUND => Err(no_programs()),
+        _ if is_refused_login(&String::from_utf8_lossy(&output)) => {
+            Err(Trouble::Unsuitable(message!(
+                "a query as POSTGRES_USER has failed{}", shown(&output);
+                "set POSTGRES_USER and POSTGRES_PASSWORD of the service to a superuser's"
+            )))
+        }
         _ => Err(failed(format!(
             "a query as POSTGRES_USER has failed{}",
             shown(&output)
         ))),
     }
+}
+
+/// Returns true if the output of `psql` shows a wrong account. Its exit code is the same as for a server that is starting.
+fn is_refused_login(output: &str) -> bool {
+    const SIGNS: [&str; 5] = [
+        "authentication failed",
+        "no password supplied",
+        "FATAL:  role",
+        "must be superuser",
+        "permission denied to",
+    ];
+    SIGNS.iter().any(|sign| output.contains(sign))
 }
 
 async fn read(stream: Option<pipe::Receiver>) -> Vec<u8> {

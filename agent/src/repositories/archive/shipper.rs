@@ -14,7 +14,7 @@ use api::message;
 use api::model::Message;
 use repository::archive::Span;
 use repository::postgres::DataFolder;
-use repository::{LastPiece, Ship};
+use repository::{Exists, LastPiece, Ship};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,6 +26,8 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(3);
 const LATE: Duration = Duration::from_secs(30);
 /// Time between the empty pieces of an idle database.
 const IDLE_MS: i64 = 300_000;
+/// Time between the checks that the repository still exists.
+const CHECK_INTERVAL: Duration = Duration::from_secs(180);
 /// Step back of the database's clock that ends an archive.
 const CLOCK_STEP_MS: i64 = 1_000;
 /// Amount of log after which the slot advances, also while more is waiting.
@@ -47,6 +49,8 @@ pub(super) struct Shipper<'a> {
     limited_for: Option<u64>,
     /// Last piece of the archive. Before the first one, an empty span at the slot's position.
     last: Option<Span>,
+    /// Time of the next check that the repository exists.
+    check_at: Instant,
 }
 
 fn spare_bytes(folder: &DataFolder) -> u64 {
@@ -69,6 +73,7 @@ impl<'a> Shipper<'a> {
             searched: 0,
             limited_for: None,
             last: None,
+            check_at: Instant::now(),
         }
     }
 
@@ -131,6 +136,7 @@ impl<'a> Shipper<'a> {
             }
             return Err(unsuitable);
         }
+        note_facts(archive, &facts);
         let room = spare_bytes(&server.folder)
             .saturating_add(facts.held_bytes())
             .max(4 * slot::HELD_BYTES_MIN);
@@ -172,11 +178,37 @@ impl<'a> Shipper<'a> {
             archive.examine.notify_one();
         }
         let end = facts.flushed.unwrap_or(last.end);
+        let waited_ms = facts.now.saturating_sub(last.until);
         let is_due = is_requested
-            || last.end < end
-            || !(0..IDLE_MS).contains(&facts.now.saturating_sub(last.until));
+            || (last.end < end
+                && waited_ms.unsigned_abs() >= archive.every_ms.load(Ordering::Relaxed))
+            || end.saturating_sub(last.end) > slot::HELD_BYTES_MIN / 4
+            || !(0..IDLE_MS).contains(&waited_ms);
         self.last = Some(last);
+        self.check_repository(is_requested).await?;
         Ok((!is_due || self.upload(end, facts.now).await?).then_some(facts.now))
+    }
+
+    /// Fails while the bucket is empty, because its pieces would follow no base. A missing folder fails the upload itself.
+    async fn check_repository(&mut self, is_requested: bool) -> Result<(), Trouble> {
+        let archive = self.archive;
+        if archive.link().is_bucket() && (is_requested || Instant::now() >= self.check_at) {
+            self.check_at = Instant::now() + LATE;
+            // The upload reports a repository that fails, and must not wait for a listing that hangs.
+            if let Ok(Ok(exists)) = timeout(INTERVAL, archive.link().ask(Exists {})).await {
+                if exists {
+                    self.check_at = Instant::now() + CHECK_INTERVAL;
+                }
+                if archive.report.borrow().is_emptied == exists {
+                    archive.examine.notify_one();
+                }
+                archive.note(|report| report.is_emptied = !exists);
+            }
+        }
+        if archive.report.borrow().is_emptied {
+            return Err(failed("the repository has lost its files"));
+        }
+        Ok(())
     }
 
     /// Completes an archive whose times are no longer in order, and marks it. The next round begins a new one.
@@ -325,6 +357,24 @@ impl<'a> Shipper<'a> {
         };
         let _ = timeout(SHUTDOWN_WAIT, rest).await;
     }
+}
+
+fn note_facts(archive: &Archive, facts: &Facts) {
+    let preload = facts.preload.clone().unwrap_or_default();
+    if archive.preload.send_replace(preload.clone()) != preload {
+        archive.examine.notify_one();
+    }
+    let fold_failure = archive
+        .fold_failure
+        .borrow()
+        .clone()
+        .map(|reason| format!("can't be packed into snapshots: {reason}"));
+    archive.note(|report| {
+        report.warnings = fold_failure
+            .into_iter()
+            .chain(facts.version_warning())
+            .collect()
+    });
 }
 
 fn report(archive: &Archive, trouble: Message, is_unsuitable: bool) {

@@ -10,6 +10,9 @@ use serde::Deserialize;
 /// Amount of log that the slot may keep on any disk. PostgreSQL itself keeps as much.
 pub(super) const HELD_BYTES_MIN: u64 = 64 << 20;
 
+/// Newest major version whose files are known to have the layout that we read.
+const TESTED_VERSION_MAX: u32 = 19;
+
 /// The state of a server.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Facts {
@@ -22,6 +25,8 @@ pub(super) struct Facts {
     version: u32,
     allows_slots: bool,
     has_tablespaces: bool,
+    /// Libraries that a replay needs, if there are any.
+    pub preload: Option<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -81,6 +86,14 @@ impl Facts {
             .map_or(0, |(end, first)| end.saturating_sub(first))
     }
 
+    /// Returns the end of a warning about a version that is newer than this program.
+    pub fn version_warning(&self) -> Option<String> {
+        let major = self.version / 10_000;
+        (major > TESTED_VERSION_MAX).then(|| {
+            format!("has PostgreSQL {major}, with which this version of clusterd is untested")
+        })
+    }
+
     pub fn has_slots(&self) -> bool {
         self.slots.is_some()
     }
@@ -104,6 +117,10 @@ pub(super) async fn advance(server: &Server, archived: Option<&Span>) -> Result<
         "select pg_replication_slot_advance(slot_name, {position}) from {own}
             and slot_name = '{SLOT_PREFIX}{archive}' and restart_lsn < {position} and wal_status <> 'lost';
         select floor(extract(epoch from now()) * 1000)::bigint as now_ms \\gset
+        select current_setting('server_version_num')::int >= 150000 as lists_managers, false as has_own_records \\gset
+        \\if :lists_managers
+            select exists(select from pg_get_wal_resource_managers() where not rm_builtin) as has_own_records \\gset
+        \\endif
         set synchronous_commit = local;
         select pg_logical_emit_message(true, 'clusterd', '')
             where case when not pg_is_in_recovery() then pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn() end;
@@ -112,6 +129,7 @@ pub(super) async fn advance(server: &Server, archived: Option<&Span>) -> Result<
             'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() - '0/0' end,
             'slots', (select jsonb_agg(jsonb_build_object(
                 'archive', right(slot_name, 48), 'position', case when wal_status <> 'lost' then restart_lsn - '0/0' end)) from {own}),
+            'preload', case when :'has_own_records' then current_setting('shared_preload_libraries') end,
             'version', current_setting('server_version_num')::int,
             'allows_slots', current_setting('wal_level') <> 'minimal' and current_setting('max_replication_slots') <> '0',
             'has_tablespaces', exists(select from pg_tablespace where pg_tablespace_location(oid) like '/%'));"

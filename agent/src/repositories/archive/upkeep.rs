@@ -18,6 +18,7 @@ const RETRY: Duration = Duration::from_secs(10);
 /// Runs until it is dropped.
 pub(super) async fn run(archive: &Archive) {
     let mut fold_at = Instant::now() + FOLD_INTERVAL;
+    let mut has_failed = false;
     archive.examine.notify_one();
     loop {
         tokio::select! {
@@ -27,7 +28,11 @@ pub(super) async fn run(archive: &Archive) {
                 if archive.unfolded.load(Ordering::Relaxed) < FOLD_WEIGHT {
                     continue;
                 }
-                fold(archive).await;
+                let failure = fold(archive).await.err();
+                let is_repeated = std::mem::replace(&mut has_failed, failure.is_some());
+                if is_repeated {
+                    archive.fold_failure.send_replace(failure.map(|status| status.message().to_owned()));
+                }
             }
         }
         // The shipper reports a repository that fails.
@@ -37,7 +42,7 @@ pub(super) async fn run(archive: &Archive) {
     }
 }
 
-async fn fold(archive: &Archive) {
+async fn fold(archive: &Archive) -> Result<(), Status> {
     let _alone = archive.folding.lock().await;
     archive.unfolded.store(0, Ordering::Relaxed);
     let fold = Fold {
@@ -51,7 +56,9 @@ async fn fold(archive: &Archive) {
             reason = status.message(),
             "can't fold the archived log into a snapshot"
         );
+        return Err(status);
     }
+    Ok(())
 }
 
 /// Reports the bases that reach the end of the log. Marks the archive as broken if it has lost them.
@@ -82,6 +89,16 @@ async fn examine(archive: &Archive) -> Result<(), Status> {
             return Ok(());
         }
         bases.retain(|base| base.logs[&path].is_whole && base.logs[&path].until >= uploaded.until);
+        // A base from before an extension's installation can't replay that extension's records.
+        let preload = archive.preload.borrow().clone();
+        if !preload.is_empty()
+            && bases
+                .last()
+                .and_then(|last| last.base(&path))
+                .is_some_and(|base| base.preload != preload)
+        {
+            break;
+        }
         if let Some((first, last)) = bases.first().zip(bases.last()) {
             let since = RestoreWindow::first_second(&describe(first));
             archive.note(|report| {

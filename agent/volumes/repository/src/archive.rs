@@ -104,6 +104,9 @@ pub struct Base {
     pub window_ms: u64,
     /// Ids and names of the images that may replay the log.
     pub images: Vec<String>,
+    /// The server's `shared_preload_libraries`, if one of them writes its own kind of log records.
+    #[serde(default)]
+    pub preload: String,
 }
 
 impl Base {

@@ -38,6 +38,8 @@ pub struct Access {
     pub id: String,
     /// A socket that leads to [`crate::relay::serve`], if the location is on another machine.
     pub relay: Option<PathBuf>,
+    /// Folder for local copies of some files, which only this repository uses.
+    pub cache: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -87,6 +89,7 @@ macro_rules! operations {
 
 operations! {
     Open -> Opened,
+    Exists -> bool,
     Backup -> Saved,
     List -> Vec<Snapshot>,
     Restore -> Restored,
@@ -308,6 +311,10 @@ pub struct Ship {
     pub folder: PathBuf,
     pub span: Span,
 }
+
+/// Returns false if the location has lost its repository, which an upload of pieces doesn't notice. Costs one listing.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Exists {}
 
 /// Returns the piece after which an archive continues.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -37,6 +37,7 @@ fn all_keys_reach_the_stack_and_change_no_service() {
             timeout_ms: Some(60_000),
             stop: true,
             max_pause_ms: Some(2_000),
+            archive_every_ms: None,
             binds: true,
             dump: Vec::new(),
             load: vec!["load".into()],

@@ -61,10 +61,13 @@ pub(super) fn findings(
     let problem = of(volumes.state, copy).and_then(|archive| {
         let (reason, cure) = (archive.trouble.cause(), archive.trouble.advice());
         let backup = || Cure::new("the cluster takes that backup by itself. To try it now", Command::volume_backup(name)).into();
-        Some(if archive.is_unsuitable {
+        Some(if archive.is_emptied {
+            let cause = format!("repository {} has lost its files, so {title} has no backup and no WAL archive", archive.repository);
+            finding(Severity::Fault, cause, advice!("bring the files back from the bucket's earlier versions, or name a new repository in x-backup").into())
+        } else if archive.is_unsuitable {
             finding(Severity::Fault, format!("point_in_time can't work for {title}: {reason}"), cure.into())
         } else if archive.base.is_empty() && archive.broken_at.is_some() {
-            let cause = format!("the archive of {title} has lost its replication slot or some files, so new commits are unprotected until the next backup");
+            let cause = format!("the archive of {title} has lost its replication slot or some files, or its clock was set back, so new commits are unprotected until the next backup");
             finding(Severity::Fault, cause, backup())
         } else if !archive.trouble.is_empty() {
             let cure = if cure.is_empty() { advice!("correct the cause. The upload then catches up by itself") } else { cure };
@@ -83,7 +86,15 @@ pub(super) fn findings(
         let cause = format!("{title} has continued from a standby copy, and its archive has the commits that came after that copy");
         (!volumes.observed.volumes.contains_key(&new_name)).then(|| finding(severity, cause, cures.into()))
     });
-    problem.into_iter().chain(failover).collect()
+    let warnings = of(volumes.state, copy).into_iter().flat_map(|archive| &archive.warnings).map(|text| {
+        let cure = advice!("the uploads continue. Add rehearse to its x-backup to prove that they can be restored");
+        finding(Severity::Warning, format!("the WAL archive of {title} {text}"), cure.into())
+    });
+    problem
+        .into_iter()
+        .chain(failover)
+        .chain(warnings)
+        .collect()
 }
 
 /// Returns the warning about a slot that outlasts `point_in_time`.

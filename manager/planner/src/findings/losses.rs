@@ -325,7 +325,14 @@ impl<'a> Cluster<'a> {
                 Fate::Backup(at) => {
                     format!("the changes since the backup of {}", ago(at.0, self.now))
                 }
-                Fate::Archive => "up to 10 s of changes".into(),
+                Fate::Archive => {
+                    let every_ms = scheduler::volumes::archives::policy(state, name)
+                        .and_then(|policy| policy.options.archive_every_ms);
+                    format!(
+                        "up to {} of changes",
+                        seconds_text(every_ms.unwrap_or(0) + 10_000)
+                    )
+                }
                 Fate::Lost => "all data".into(),
             };
             losses.data.entry(loss).or_default().push(data_title(name));

@@ -350,7 +350,7 @@ impl Check<'_> {
         #[rustfmt::skip]
         let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _, point_in_time_ms, rehearse: _ } = backup;
         #[rustfmt::skip]
-        let BackupOptions { service, before, after, dump, load, check: _, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
+        let BackupOptions { service, before, after, dump, load, check: _, stop, timeout_ms: _, max_pause_ms: _, archive_every_ms: _, binds: _ } = options;
         let state = self.state;
         let stored = state
             .stacks()

@@ -28,7 +28,7 @@ pub fn apply() {
 pub fn set_priority(operation: &AnyOperation) {
     use AnyOperation::*;
     match operation {
-        Open(_) | List(_) | LastPiece(_) | Ship(_) | CatchUp(_) => {}
+        Open(_) | Exists(_) | List(_) | LastPiece(_) | Ship(_) | CatchUp(_) => {}
         Backup(_) | Restore(_) | Forget(_) | Check(_) | ReadFile(_) | Prune(_) | Fold(_)
         | FetchLog(_) => {
             support::background::enter();

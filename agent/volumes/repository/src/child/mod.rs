@@ -46,7 +46,10 @@ fn supervise() -> Result<Value> {
     let request: Request<AnyOperation> = serde_json::from_str(&line)
         .map_err(|_| ErrorKind::Invalid.error("the standard input has no valid request"))?;
     limits::set_priority(&request.operation);
-    let store = store::open(&request.access)?;
+    let mut store = store::open(&request.access)?;
+    if let Some(folder) = &request.access.cache {
+        store = store::cache::around(store, folder, &request.operation);
+    }
     let locks = Arc::new(Locks::new(store.clone()));
 
     let (sender, results) = mpsc::channel();

@@ -76,6 +76,9 @@ pub fn perform(
             .ok_or_else(|| ErrorKind::Invalid.error("an upload of pieces needs the key"))?;
         return json(archive::ship(&*store, &Cipher::new(&key), ship)?);
     }
+    if let AnyOperation::Exists(_) = request.operation {
+        return json(!store.list(FileType::Key.dirname())?.is_empty());
+    }
     let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));
     let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
     let (repository, opened) = open::open(&request.access, create, &store, &backend)?;
@@ -97,7 +100,7 @@ pub fn perform(
         AnyOperation::Check(check) => json(check::check(&session, &check)?),
         AnyOperation::ReadFile(read) => json(restore::read_file(&session, &read)?),
         AnyOperation::Prune(prune) => json(prune::prune(&session, &prune)?),
-        AnyOperation::Ship(_) => unreachable!("it needs no session"),
+        AnyOperation::Ship(_) | AnyOperation::Exists(_) => unreachable!("it needs no session"),
         AnyOperation::LastPiece(last) => json(archive::last_piece(&session, &last.archive)?),
         AnyOperation::Fold(fold) => archive::fold(&session, &fold).and_then(json),
         AnyOperation::CatchUp(request) => json(archive::catch_up(&session, &request)?),

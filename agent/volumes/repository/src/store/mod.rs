@@ -1,5 +1,6 @@
 //! The files of a repository. Paths are relative to its root, and all calls block.
 
+pub mod cache;
 pub mod folder;
 mod s3;
 mod s3_client;
@@ -33,6 +34,12 @@ pub trait Store: Send + Sync {
     fn create(&self) -> Result<()>;
     /// Returns the files in `folder` and in its subfolders.
     fn list(&self, folder: &str) -> Result<Vec<Stored>>;
+    /// Returns the files of a folder without subfolders whose names sort after `name`.
+    fn list_after(&self, folder: &str, name: &str) -> Result<Vec<Stored>> {
+        let mut files = self.list(folder)?;
+        files.retain(|file| file.name.as_str() > name);
+        Ok(files)
+    }
     /// Returns `None` if the file is missing, and fewer bytes if it ends within the range.
     fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>>;
     /// Writes a file as a whole and durably.

@@ -107,6 +107,14 @@ impl S3 {
     }
 }
 
+fn stored(object: object_store::ObjectMeta) -> Stored {
+    Stored {
+        name: object.location.filename().unwrap_or_default().to_owned(),
+        bytes: object.size,
+        modified: object.last_modified.into(),
+    }
+}
+
 impl Store for S3 {
     fn create(&self) -> Result<()> {
         Ok(())
@@ -114,15 +122,25 @@ impl Store for S3 {
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>> {
         let prefix = self.key(folder);
-        let listing = self.send(async |client| {
-            let files = client.list(Some(&prefix)).map_ok(|object| Stored {
-                name: object.location.filename().unwrap_or_default().to_owned(),
-                bytes: object.size,
-                modified: object.last_modified.into(),
-            });
-            files.try_collect().await
-        });
-        self.require(listing?)
+        self.require(self.send(async |client| {
+            client
+                .list(Some(&prefix))
+                .map_ok(stored)
+                .try_collect()
+                .await
+        })?)
+    }
+
+    fn list_after(&self, folder: &str, name: &str) -> Result<Vec<Stored>> {
+        let prefix = self.key(folder);
+        let offset = self.key(&format!("{folder}/{name}"));
+        self.require(self.send(async |client| {
+            client
+                .list_with_offset(Some(&prefix), &offset)
+                .map_ok(stored)
+                .try_collect()
+                .await
+        })?)
     }
 
     fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {

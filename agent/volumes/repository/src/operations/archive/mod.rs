@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use rustic_core::repofile::SnapshotId;
 
 use super::{Session, snapshots};
-use crate::archive::{Catalog, FOLDER, Span};
+use crate::archive::{Catalog, FOLDER, Span, is_id};
 use crate::child::failure;
 use crate::cipher::Cipher;
 use crate::error::{ErrorKind, Result, files};
@@ -113,6 +113,35 @@ pub(super) fn last_piece(session: &Session, archive: &str) -> Result<Option<Span
     Ok(all.into_iter().max_by_key(|piece| (piece.end, piece.until)))
 }
 
+/// Lists the pieces of each archive with a base, from its last fold on. In a versioned bucket, the earlier names are delete markers,
+/// which slow a listing.
+fn unfolded_pieces(session: &Session, folds: &Catalog) -> Result<Vec<Span>> {
+    let bases = folds
+        .snapshots
+        .iter()
+        .flat_map(|snapshot| snapshot.paths.iter().filter_map(|path| snapshot.base(path)));
+    let archives: BTreeSet<String> = bases
+        .map(|base| base.archive)
+        .filter(|id| is_id(id))
+        .collect();
+    let listings = parallel::map(&Vec::from_iter(archives), AT_ONCE, |archive| {
+        let start = folds
+            .spans_of(archive)
+            .map(|fold| fold.start)
+            .max()
+            .unwrap_or(0);
+        session.store.list_after(
+            &format!("{FOLDER}/{archive}"),
+            &format!("{archive}{start:016x}"),
+        )
+    })?;
+    Ok(listings
+        .iter()
+        .flatten()
+        .filter_map(|file| Span::parse(&file.name))
+        .collect())
+}
+
 /// Reads all snapshots, and the names of the pieces if there is a base.
 pub(super) fn catalog(session: &Session) -> Result<Catalog> {
     loop {
@@ -126,7 +155,7 @@ pub(super) fn catalog(session: &Session) -> Result<Catalog> {
         if !all.iter().any(Snapshot::is_base) {
             return Ok(Catalog::new(all, Vec::new()));
         }
-        let pieces = pieces(session, FOLDER)?;
+        let pieces = unfolded_pieces(session, &Catalog::new(all.clone(), Vec::new()))?;
         // A new snapshot may be a fold that has replaced some pieces.
         let known = BTreeSet::from_iter(files.iter().map(|(id, _)| *id));
         if session

@@ -22,7 +22,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// Longer than the time for which a route holds a request.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(35);
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
-const TABLE: &str = "create table if not exists writes (id bigint)";
+const TABLE: &str = "create table if not exists writes (id bigint primary key)";
 
 /// A write that the database has confirmed.
 #[derive(Clone, Debug)]
@@ -150,7 +150,7 @@ fn write(store: Store, address: SocketAddr, id: u64) -> Result<Option<String>> {
     let stream = connect(address, WRITE_LIMIT)?;
     if store == Store::Db {
         let sql = format!(
-            "{TABLE}; insert into writes values ({id}); select count(*) || ' ' || sum(id) from writes"
+            "{TABLE}; insert into writes values ({id}) on conflict do nothing; select count(*) || ' ' || sum(id) from writes"
         );
         return Ok(postgres::query(stream, &sql)?.pop());
     }

@@ -29,6 +29,7 @@ pub mod mistakes;
 pub mod net;
 pub mod ours;
 pub mod ports;
+pub mod recovery;
 pub mod release;
 pub mod releases;
 pub mod resolve;

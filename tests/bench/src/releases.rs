@@ -12,7 +12,7 @@ use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
 
 /// Names of the measurements of releases.
-pub const ROWS: [&str; 8] = [
+pub const ROWS: [&str; 9] = [
     "edit-plain",
     "edit-backup",
     "edit-archive",
@@ -21,6 +21,7 @@ pub const ROWS: [&str; 8] = [
     "bad-releases",
     "many-releases",
     "mistakes",
+    "recovery",
 ];
 
 const URL: &str = "http://www.bench.test/";

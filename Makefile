@@ -75,7 +75,8 @@ test-apps: ## Take the applications in docs/examples through good and bad releas
 test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
 	@tests/setup/deps test-lab
 	@tests/setup/programs --test=e2e
-	@tests/setup/backup-tools
+	@tests/setup/backup-tools minio
+	@tests/images/build-apps
 	@tests/setup/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
 	$(if $(FILTER),,$(CARGO) test -p cluster-bench --lib)

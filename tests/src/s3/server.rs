@@ -106,6 +106,19 @@ impl S3Server {
         self.folder.path().join("buckets").join(BUCKET).join(prefix)
     }
 
+    /// Runs `work` while the server accepts connections, but answers nothing.
+    #[allow(
+        dead_code,
+        reason = "the tests of the crate `repository` include this file too"
+    )]
+    pub fn while_silent<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let pid = nix::unistd::Pid::from_raw(self.process.id().cast_signed());
+        nix::sys::signal::kill(pid, Signal::SIGSTOP)?;
+        let result = work();
+        nix::sys::signal::kill(pid, Signal::SIGCONT)?;
+        result
+    }
+
     /// Runs [`restic`] on the repository `prefix`.
     pub fn restic(&self, prefix: &str, passphrase: &str, arguments: &[&str]) -> Result<String> {
         restic(&self.location(prefix), passphrase, arguments)

@@ -4,6 +4,7 @@ mod choice;
 mod copies;
 mod disaster;
 mod dumps;
+mod fire;
 mod folders;
 mod long;
 mod lost_node;
@@ -11,6 +12,7 @@ pub mod point_in_time;
 mod releases;
 mod room;
 mod second_day;
+mod timeline;
 
 use anyhow::Result;
 use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
@@ -32,6 +34,21 @@ pub fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
     let (create, location) = (create(node)?, server.location("shop"));
     let said = node.ok(&format!("{create} --keys-file keys offsite {location}"))?;
     contains(&said, &["Repository offsite initialised"])
+}
+
+/// Returns the next whole second, once that is over.
+fn next_second(node: Shell<'_>) -> Result<String> {
+    node.ok("next=$(($(date +%s) + 1)); until [ $(date +%s) -gt $next ]; do sleep 0.1; done; date -u -d @$next +%FT%TZ")
+}
+
+/// Removes a stack, and waits until the repository has a backup of the state from after that.
+fn remove_and_await_backup(node: Shell<'_>, stack: &str) -> Result<()> {
+    let since = next_second(node)?;
+    node.ok(&format!("c stack rm {stack}"))?;
+    node.prints_soon(
+        &format!("c backup ls --format json | jq '.[0].made_at > \"{since}\"'"),
+        "true",
+    )
 }
 
 /// Returns a script that runs the first command in backticks that `status` prints with this beginning.

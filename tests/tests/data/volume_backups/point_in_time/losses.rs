@@ -8,7 +8,10 @@ use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
 use cluster_tests::shell::{Shell, contains};
 
 /// Runs a scenario with a bucket, a manager, and the database on a worker.
-fn with_bucket(file: &str, scenario: fn(Database<'_>, [Shell<'_>; 2], &S3Server) -> Result<()>) {
+pub fn with_bucket(
+    file: &str,
+    scenario: fn(Database<'_>, [Shell<'_>; 2], &S3Server) -> Result<()>,
+) {
     let lab = Lab::builder().nodes(2).own_disks().up().expect("a lab");
     let nodes = [1, 2].map(|number| Shell(lab.node(number)));
     lab.passes(S3Server::start(&lab).and_then(|server| {
@@ -76,16 +79,35 @@ fn the_last_commits_outlive_their_node_and_then_the_cluster() {
 }
 
 #[test]
-#[ignore = "long: make test-long"]
-fn a_failover_offers_the_commits_that_the_standby_lacks() {
+fn a_failover_replays_the_archive_onto_the_standby() {
     let file = file("point_in_time: 1d").replace("{x-backup", "{x-standby: {every: 1h}, x-backup");
     with_bucket(&file, |db, [manager, worker], _| {
+        db.insert(1)?;
+        manager.ok("c volume sync s_db")?;
+        db.insert(2)?;
+        db.sql("select pg_switch_wal(); checkpoint")?;
+        db.insert_archived(3)?;
+        worker.0.replace_disk()?;
+        manager.prints_soon("c node rm --force node2", "")?;
+        manager.prints(
+            "c volume promote s_db",
+            "and all later commits in its WAL archive",
+        )?;
+        db.has_rows("1 2 3")
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_failover_without_its_repository_offers_the_commits_that_the_standby_lacks() {
+    let file = file("point_in_time: 1d").replace("{x-backup", "{x-standby: {every: 1h}, x-backup");
+    with_bucket(&file, |db, [manager, worker], server| {
         db.insert(1)?;
         manager.ok("c volume sync s_db")?;
         db.insert_archived(2)?;
         worker.0.replace_disk()?;
         manager.prints_soon("c node rm --force node2", "")?;
-        manager.ok("c volume promote s_db")?;
+        server.while_silent(|| manager.ok("c volume promote s_db"))?;
         db.has_rows("1")?;
         db.wait_for_window()?;
         let time = db.insert(3)?;

@@ -1,5 +1,7 @@
 //! `point_in_time` in `x-backup`.
 
+mod buckets;
+mod exactness;
 mod losses;
 mod repository;
 

@@ -1,0 +1,181 @@
+//! The examples on one server: a careless script destroys everything that it can, and the server burns.
+
+mod bucket;
+mod ledger;
+
+use super::{create, next_second, remove_and_await_backup};
+use anyhow::{Result, anyhow, ensure};
+use bucket::{Bucket, KEYS};
+use cluster_tests::shell::{Shell, in_lab};
+use cluster_tests::web::Client;
+use cluster_tests::{Lab, paths, wait_for};
+use jiff::Timestamp;
+use ledger::Ledger;
+use std::hash::{BuildHasher, RandomState};
+use std::thread;
+use std::time::Duration;
+
+const RELEASES: u32 = 30;
+const RESTORES: u32 = 5;
+const VISIT_PAUSE: Duration = Duration::from_millis(200);
+
+/// Writes an example to the folder `notes`, with plain HTTP and these `volumes` in an override file.
+fn copy_example(node: Shell<'_>, name: &str, images: &[&str], volumes: &str) -> Result<()> {
+    for image in images {
+        node.ok(&format!(
+            "c image load -i '{}'",
+            paths::image(image)?.display()
+        ))?;
+    }
+    node.ok(&format!(
+        "cp -r '{}/../docs/examples/{name}' notes; cd notes; cp .env.example .env
+        sed -i s,https://,http://, compose.yaml
+        echo 'volumes: {volumes}' >compose.override.yaml",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .map(drop)
+}
+
+/// Deploys a version whose code needs a new column.
+fn release(node: Shell<'_>, version: u32) -> Result<()> {
+    node.ok(&format!(
+        r#"cd notes/notes
+        sed -Ei 's/Hello World|version-[0-9]+/version-{version}/' templates/index.html
+        echo '    field{version} = models.TextField(null=True)' >>models.py
+        last=$(basename $(ls migrations/0* | tail -1) .py)
+        cat >migrations/0{}_field.py <<END
+from django.db import migrations, models
+class Migration(migrations.Migration):
+    dependencies = [("notes", "$last")]
+    operations = [migrations.AddField("note", "field{version}", models.TextField(null=True))]
+END
+        c deploy"#,
+        100 + version
+    ))
+    .map(drop)
+}
+
+fn release_with_visitors(node: Shell<'_>, client: &Client) -> Result<Ledger> {
+    let mut ledger = Ledger::default();
+    thread::scope(|scope| {
+        let script = scope.spawn(|| (2..=RELEASES).try_for_each(|version| release(node, version)));
+        while !script.is_finished() {
+            ledger.visit(client);
+            thread::sleep(VISIT_PAUSE);
+        }
+        script
+            .join()
+            .map_err(|_| anyhow!("the script has panicked"))?
+    })?;
+    Ok(ledger)
+}
+
+fn write_secrets(node: Shell<'_>) -> Result<&'static str> {
+    node.ok(&format!("echo '{KEYS}' >keys"))?;
+    create(node)
+}
+
+fn burn_and_restore(lab: &Lab) -> Result<()> {
+    let node = Shell(lab.node(1));
+    let client = Client::new(node.0.address());
+    let bucket = Bucket::start(Shell(lab.neighbour()?))?;
+    node.ok(&format!(
+        "{} --keys-file keys offsite {}",
+        write_secrets(node)?,
+        bucket.location("shop")
+    ))?;
+    node.ok("c backup schedule --every 6h --to offsite")?;
+    let volumes = r#"{db: {x-backup: {to: offsite, schedule: "@yearly", max_pause: 1m, point_in_time: 7d}}, uploads: {x-backup: {to: offsite, schedule: "@yearly"}}}"#;
+    copy_example(node, "django", &["python", "postgres", "redis"], volumes)?;
+    release(node, 1)?;
+    node.prints_soon("c volume ls", "and its log")?;
+    node.ok("c volume backup notes_uploads")?;
+
+    let first = next_second(node)?.parse::<Timestamp>()?.as_second() + 3;
+    let ledger = release_with_visitors(node, &client)?;
+    let last = Timestamp::now().as_second();
+
+    node.ok("c exec notes_db psql -U postgres -c 'drop table notes_note'")?;
+    remove_and_await_backup(node, "notes")?;
+    let before_deletion = next_second(node)?;
+    bucket.run("mc rm -r --force server/backups/shop; mc rm -r --force --versions server/backups/shop || true")?;
+    ensure!(
+        bucket.run("mc ls -r owner/backups/shop/data")?.is_empty(),
+        "the bucket still has its files"
+    );
+    node.0.replace_disk()?;
+    bucket.recover(&before_deletion)?;
+
+    for round in 0..RESTORES {
+        let at = Timestamp::from_second(
+            first + (RandomState::new().hash_one(round) % last.abs_diff(first)).cast_signed(),
+        )?;
+        node.0.reboot()?;
+        write_secrets(node)?;
+        node.ok(&format!(
+            "c restore --keys-file keys --passphrase-file pass --from {} --at {at}",
+            bucket.location("again")
+        ))?;
+        ledger.check(&client, at)?;
+        node.0.replace_disk()?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn five_random_seconds_of_thirty_releases_return_from_an_emptied_bucket() {
+    let lab = Lab::builder()
+        .nodes(1)
+        .own_disks()
+        .neighbour()
+        .up()
+        .expect("a lab");
+    lab.passes(burn_and_restore(&lab));
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn rails_and_sqlite_return_to_a_minute() {
+    const NOTES: &str = "http://notes.test/notes";
+    in_lab(1, |[node]| {
+        let client = Client::new(node.0.address());
+        let form = [("content-type", "application/x-www-form-urlencoded")];
+        node.ok(&format!("{} offsite /srv/backups", create(node)?))?;
+        copy_example(
+            node,
+            "rails",
+            &["ruby"],
+            r#"{storage: {x-backup: {to: offsite, schedule: "* * * * *", keep: {last: 60}}}}"#,
+        )?;
+        node.ok("cd notes; sed -i /force_ssl/d config/environments/production.rb; c deploy")?;
+        client
+            .send("POST", NOTES, &form, "text=early")?
+            .with_status(201)?;
+        let is_saved = format!(
+            "c volume snapshots --format json notes_storage | jq '.[-1].taken_at > {}'",
+            Timestamp::now().as_millisecond()
+        );
+        wait_for("the next minute's backup", Duration::from_mins(3), || {
+            Ok(node.ok(&is_saved)? == "true")
+        })?;
+        let at = next_second(node)?;
+
+        node.ok("cd notes; sed -i s/Hello/Goodbye/ app/views/pages/home.html.erb; c deploy")?;
+        client
+            .send("POST", NOTES, &form, "text=late")?
+            .with_status(201)?;
+        node.ok(&format!(
+            "c volume backup notes_storage; c stack rollback --data --yes --at {at} notes"
+        ))?;
+        ensure!(
+            client.wait_for(NOTES, 200)?.body == r#"["early"]"#,
+            "the notes are those of another time"
+        );
+        ensure!(
+            client.get(ledger::URL)?.body.contains("Hello"),
+            "the code is that of another time"
+        );
+        Ok(())
+    });
+}

@@ -41,6 +41,10 @@ fn a_partial_deploy_is_a_release_that_leaves_the_other_services_alone() {
             "db: {<<: *idle, volumes: ['data:/data']}\nvolumes: {data: }",
         )?;
         node.ok("c deploy s; c exec s_db touch /data/row")?;
+        node.fails(
+            "sed -i s/db:/store:/ compose.yml; c deploy --only store s",
+            "would both write to volume s_data",
+        )?;
 
         write_version(
             node,

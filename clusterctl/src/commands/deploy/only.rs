@@ -3,14 +3,17 @@
 use crate::{output, screen};
 use anyhow::{Result, bail};
 use api::model::{DependencyCondition, StackSpec};
+use std::collections::BTreeSet;
 
-/// Returns the full names of the chosen services, and of the jobs that they wait for. New code must not start without its migration.
+/// Returns the full names of the chosen services, and of the jobs that they wait for, also through other services.
+/// New code must not start without its migration.
 pub fn services(stack: &StackSpec, chosen: &[String]) -> Result<Vec<String>> {
     let mut names = chosen
         .iter()
         .map(|name| full_name(stack, name))
         .collect::<Result<Vec<_>>>()?;
     let mut unvisited = names.clone();
+    let mut seen: BTreeSet<String> = names.iter().cloned().collect();
     while let Some(name) = unvisited.pop() {
         let dependencies = stack
             .services
@@ -24,6 +27,8 @@ pub fn services(stack: &StackSpec, chosen: &[String]) -> Result<Vec<String>> {
                     on.service
                 ));
                 names.push(on.service.clone());
+            }
+            if seen.insert(on.service.clone()) {
                 unvisited.push(on.service.clone());
             }
         }

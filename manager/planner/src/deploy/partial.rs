@@ -1,15 +1,16 @@
 //! `deploy --only`: takes some services from the file, and the rest of the stack from the cluster.
 
 use crate::refusal::Refusal;
+use crate::shared_names::writers::written;
 use api::message;
-use api::model::{MountSource, StackService, StackSpec};
+use api::model::{MountSource, ServiceSpec, StackService, StackSpec, data_title};
 use api::state::State;
 use std::borrow::Cow;
 
 /// Returns the whole stack as the deploy leaves it.
 ///
 /// # Errors
-/// If a chosen service needs one that the stack would lack.
+/// If a chosen service needs one that the stack would lack, or takes over the data of one that would keep running.
 pub(super) fn completed<'a>(
     state: &State,
     file: &'a StackSpec,
@@ -53,6 +54,7 @@ pub(super) fn completed<'a>(
     }
 
     for spec in file.deployed_specs() {
+        refuse_second_writer(state, file, spec)?;
         if let Some(needed) = spec
             .depends_on
             .iter()
@@ -65,6 +67,37 @@ pub(super) fn completed<'a>(
         }
     }
     Ok(Cow::Owned(stack))
+}
+
+/// Refuses data that the file passes to a chosen service, as by a rename, while its former writer would keep running.
+fn refuse_second_writer(
+    state: &State,
+    file: &StackSpec,
+    chosen: &ServiceSpec,
+) -> Result<(), Refusal> {
+    let before = state
+        .service_by_name(&chosen.name)
+        .map(|service| &service.spec);
+    for data in written(chosen).filter(|data| !writes(before, data)) {
+        for other in state
+            .services_of_stack(&file.name)
+            .filter(|service| state.stays(service))
+        {
+            let name = &other.spec.name;
+            let in_file = file.services.get(name).map(|service| &service.spec);
+            if !file.deploys(name) && writes(Some(&other.spec), data) && !writes(in_file, data) {
+                return Err(Refusal::first(message!(
+                    "services {} and {name} would both write to {}", chosen.name, data_title(data);
+                    "leave --only out"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn writes(spec: Option<&ServiceSpec>, data: &str) -> bool {
+    spec.into_iter().flat_map(written).any(|name| name == data)
 }
 
 /// Returns true if a chosen service mounts a volume.

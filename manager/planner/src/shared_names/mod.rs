@@ -10,7 +10,7 @@ pub mod ports;
 mod tests;
 mod uncovered;
 pub mod volumes;
-mod writers;
+pub(crate) mod writers;
 
 use crate::refusal::Refusal;
 use api::model::{Message, ServiceSpec, Timestamp};

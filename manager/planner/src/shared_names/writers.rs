@@ -7,7 +7,7 @@ use api::template::is_template;
 use api::warning;
 
 /// Returns the names of the volumes and the paths of the folders that a service may write.
-fn written(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+pub fn written(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let mounts = spec.template.container.mounts.iter();
     mounts
         .filter(|mount| mount.is_writable_data())

@@ -20,7 +20,7 @@ networks: {default: {name: shared, external: true}}",
         contains(
             &output,
             &[
-                "without s_db, the name db leads from s_login to live_db",
+                "without s_db, the name db leads the services of stack s to live_db",
                 "without s_auth, the service auth from outside its stack decides who may use http://s.test",
             ],
         )?;

@@ -113,8 +113,8 @@ fn of_aliases(gone: &ServiceSpec, remaining: &Specs<'_>) -> Option<Message> {
                 && is_found(client, gone, name)
             {
                 return Some(warning!(
-                    "without {}, the name {name} leads from {} to {}, which is not in stack {stack}", gone.name, client.name, other.name;
-                    "if {} still uses that name, change it, or take the service off the shared network", client.name
+                    "without {}, the name {name} leads the services of stack {stack} to {}", gone.name, other.name;
+                    "if one of them still uses that name, change it there"
                 ));
             }
         }

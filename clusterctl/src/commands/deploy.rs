@@ -175,7 +175,7 @@ async fn deploy(
     if let Some(warning) = override_warning {
         screen::remark(warning);
     }
-    let (mut spec, warnings) = match read {
+    let (mut spec, mut warnings) = match read {
         Ok(read) => read,
         Err(errors)
             if checkout.is_some()
@@ -203,6 +203,12 @@ async fn deploy(
         if !args.no_build {
             builds::refuse_old_image(client, &spec, warning).await?;
         }
+    }
+    // Each deploy repeats that an image is not built.
+    for warning in warnings.extract_if(.., |warning| {
+        matches!(warning.lack, Some(compose::Lack::Build { .. }))
+    }) {
+        screen::warn(warning.to_string());
     }
     for warning in check::warning_texts(&warnings) {
         notices.warn(&warning);

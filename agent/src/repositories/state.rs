@@ -5,7 +5,7 @@
 //! read nor forge it.
 
 use super::link::{Link, Reporter};
-use super::state_layers::{self, Saved, Upload};
+use super::state_layers::{self, Saved, Upload, open_plain, unwritable};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::{self, blocking};
@@ -61,12 +61,6 @@ fn staging(state_dir: &Path) -> io::Result<TempDir> {
         private.create(dir.path().join(name))?;
     }
     Ok(dir)
-}
-
-pub(super) fn unwritable(error: io::Error) -> Status {
-    Status::aborted(format!(
-        "can't stage the snapshot in the state folder: {error}"
-    ))
 }
 
 /// Saves a snapshot. Files and images that no node supplies are left out with a warning.
@@ -477,14 +471,6 @@ impl StateSnapshot {
 
 fn unloadable(reason: &str) -> Status {
     Status::aborted(format!("can't load an image: {reason}"))
-}
-
-/// Opens a restored file, unless it is a link or a device.
-pub(super) fn open_plain(path: &Path) -> io::Result<File> {
-    match fs::symlink_metadata(path)?.is_file() {
-        true => File::open(path),
-        false => Err(io::Error::other(format!("{path:?} is no regular file"))),
-    }
 }
 
 /// `all` is sorted by time, which decides among snapshots without a [`PLACE`].

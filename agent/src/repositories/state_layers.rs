@@ -4,7 +4,6 @@
 //! Their metadata lists the layers.
 
 use super::link::{Link, Reporter};
-use super::state::{open_plain, unwritable};
 use crate::project_files::blocking;
 use repository::{Backup, Folder, Forget, Keep, Restore, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -215,4 +214,18 @@ pub(super) fn unneeded(all: &[Snapshot], series: &str) -> Option<Forget> {
         time_zone: String::new(),
         prune: false,
     })
+}
+
+pub(super) fn unwritable(error: io::Error) -> Status {
+    Status::aborted(format!(
+        "can't stage the snapshot in the state folder: {error}"
+    ))
+}
+
+/// Opens a restored file, unless it is a link or a device.
+pub(super) fn open_plain(path: &Path) -> io::Result<File> {
+    match fs::symlink_metadata(path)?.is_file() {
+        true => File::open(path),
+        false => Err(io::Error::other(format!("{path:?} is no regular file"))),
+    }
 }

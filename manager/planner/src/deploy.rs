@@ -6,6 +6,7 @@
 //! same name. The services then refer to that version, and their tasks are replaced as after any other change.
 
 mod changes;
+pub mod cluster_at;
 mod dependents;
 mod hidden;
 mod partial;

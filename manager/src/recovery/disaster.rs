@@ -9,10 +9,9 @@ use api::model::{
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
-use planner::deploy::removed_stack;
+use planner::deploy::{cluster_at, removed_stack};
 use planner::refusal::Refusal;
 use planner::repositories::generation;
-use planner::restore::cluster_at;
 use raft_store::recover::NewStore;
 use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::{observe, plugin_of, policies, put, writes_remotely};

@@ -16,7 +16,6 @@
 //! `scheduler::volumes::restores` makes those steps, and `manager::jobs::restores` calls the node.
 
 pub mod backup;
-pub mod cluster_at;
 pub mod dump_loader;
 mod placement;
 pub mod point_in_time;

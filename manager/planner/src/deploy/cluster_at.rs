@@ -1,9 +1,9 @@
 //! `restore --from --at`: gives the stacks of a restored state the releases of a time, before anything runs.
 
-use super::point_in_time::data_at;
-use super::{rollback, snapshots};
-use crate::deploy::{self, Author, Rollback};
+use super::{Author, Rollback};
 use crate::refusal::Refusal;
+use crate::restore::point_in_time::data_at;
+use crate::restore::{rollback, snapshots};
 use crate::timeline;
 use api::advice;
 use api::model::{Release, ReleaseData, RemovedStack, StackClone, Timestamp};
@@ -85,7 +85,7 @@ pub fn plan(
         message: format!("restored as of {}", format_timestamp(at.0)),
         ..Author::default()
     };
-    let (ops, _) = deploy::rollback(state, &request, &author, now, new_id)?;
+    let (ops, _) = super::rollback(state, &request, &author, now, new_id)?;
     Ok(Return {
         ops,
         text,

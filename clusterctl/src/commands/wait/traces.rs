@@ -16,7 +16,15 @@ pub fn shorten(lines: &[String]) -> Vec<String> {
             kept.push(format!("  … and {} more", run.len() - FRAMES_SHOWN));
         }
     }
-    kept.split_off(kept.len().saturating_sub(LINES_SHOWN))
+    let error = kept
+        .windows(2)
+        .rposition(|pair| !is_frame(&pair[0]) && is_frame(&pair[1]));
+    let mut shown = kept.split_off(kept.len().saturating_sub(LINES_SHOWN));
+    // Node.js prints all fields of an error after its trace.
+    if let Some(error) = error.and_then(|index| kept.get(index)) {
+        shown.splice(..2, [error.clone(), "  …".to_owned()]);
+    }
+    shown
 }
 
 /// Cuts the output of a Go program after the first frames of its first goroutine. Each frame has two lines.
@@ -49,12 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_errors_of_go_and_php_stay() {
+    fn the_errors_of_go_php_and_node_stay() {
         let go = "panic: no key\n\ngoroutine 1 [running]:\n".to_owned()
             + &"main.load()\n\t/app/main.go:9 +0x1d\n".repeat(20);
         let php = "PHP Fatal error: no key\nStack trace:\n".to_owned()
             + &"#1 /app/index.php(9): load()\n".repeat(20);
-        for output in [go, php] {
+        let node = "error: no key\n    at parse (pg.js:1) {\n".to_owned()
+            + &"  hint: undefined,\n".repeat(20);
+        for output in [go, php, node] {
             let lines: Vec<String> = output.lines().map(String::from).collect();
             assert!(shorten(&lines)[0].ends_with("no key"), "{output}");
         }

@@ -182,6 +182,19 @@ async fn explain_service(client: &Client, command: &Command) -> Result<()> {
     Ok(())
 }
 
+/// Returns the full name of the folder's service that a user has named in place of a stack, as in `docker compose logs web`.
+pub async fn service_in_place_of_stack(client: &Client, name: &str) -> Result<Option<String>> {
+    if !is_service_here(client, name).await
+        || stack::fetch(client)
+            .await?
+            .iter()
+            .any(|row| row.stack.name == name)
+    {
+        return Ok(None);
+    }
+    Ok(stack_of_folder().map(|stack| format!("{stack}_{name}")))
+}
+
 async fn is_service_here(client: &Client, name: &str) -> bool {
     if name.contains([':', '/']) {
         return false;

@@ -89,8 +89,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
     level::require(client, Feature::STACK_LOGS).await?;
+    let name = args.stack.name()?;
+    if let Some(service) = super::folder::service_in_place_of_stack(client, &name).await? {
+        return print(client, &service, &args.selection, args.raw).await;
+    }
     let target = LogsRequest {
-        target: args.stack.name()?,
+        target: name,
         is_stack: true,
         ..LogsRequest::default()
     };
@@ -101,9 +105,21 @@ pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
 pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -> Result<()> {
     let target = LogsRequest {
         target: target.to_owned(),
+        with_past_tasks: args.tail.is_some() && has_no_tasks(client, target).await,
         ..LogsRequest::default()
     };
     print_target(client, target, args, raw).await
+}
+
+/// Returns true for a service that was scaled to 0.
+async fn has_no_tasks(client: &Client, service: &str) -> bool {
+    let request = api::proto::ListTasksRequest {
+        service: Some(service.to_owned()),
+        ..Default::default()
+    };
+    super::tasks::fetch(client, request)
+        .await
+        .is_ok_and(|rows| rows.is_empty())
 }
 
 impl Selection {
@@ -139,7 +155,7 @@ async fn print_target(
         until,
         grep: args.grep.clone().unwrap_or_default(),
         // The last lines of each task of a week would bury those of the current ones.
-        with_past_tasks: is_search || args.tail.is_none(),
+        with_past_tasks: target.with_past_tasks || is_search || args.tail.is_none(),
         ..target
     };
     let pattern = Pattern::new(&request.grep)?;

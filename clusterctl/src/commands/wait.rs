@@ -31,12 +31,20 @@ const RETURN_TIME: Duration = Duration::from_secs(5);
 /// The `--timeout` option.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct TimeoutArg {
-    /// Longest time to wait for tasks [default: 300, or until the cluster reports a failure]
-    #[arg(long, value_name = "SECONDS")]
+    /// Longest time to wait for tasks, such as 90 or 5m [default: 300, or until the cluster reports a failure]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<u64>,
     /// Replaces the default of 300 s.
     #[arg(skip)]
     pub default: Option<Duration>,
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let of_duration = api::syntax::duration::millis(text).map(|ms| ms.div_ceil(1_000));
+    text.parse()
+        .ok()
+        .or(of_duration)
+        .ok_or("give seconds, or a duration such as 5m")
 }
 
 /// Waits until the services of a volume run again after its move or restore. `undo` is advice for the error.

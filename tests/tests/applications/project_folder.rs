@@ -28,6 +28,8 @@ fn short_names(one: Shell<'_>) -> Result<()> {
         &["Stack name: notes", "notes_web"],
     )?;
     one.prints("c service ps web", r"\_ notes_web.2")?;
+    one.ok("c stack logs web; c service scale --timeout 2m web=2")?;
+    one.fails("c build db", "deploy --only db")?;
     for deleting in ["service rm web", "volume rm data", "stop db"] {
         one.fails(&format!("c {deleting}"), "takes no short names")?;
     }

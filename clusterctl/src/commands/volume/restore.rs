@@ -222,7 +222,7 @@ pub async fn until_done(
     if !crate::screen::is_brief() {
         crate::screen::print(outcome(&first));
     }
-    first.notes.iter().for_each(output::note);
+    first.notes.iter().for_each(crate::screen::note);
     let place = VolumePlace {
         name: name.to_owned(),
         ..VolumePlace::default()

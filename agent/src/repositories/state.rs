@@ -160,12 +160,15 @@ pub(super) async fn save(
                 .filter(|snapshot| snapshot.group == upload.template.group),
         );
     }
+    // A restore can do without the images of earlier releases, so their lack is left out.
+    let lack = saved.warnings.first().cloned();
     let layers = save_images(
         &node.images,
         &mut upload,
         present,
         &content,
         &dir.path().join(IMAGES),
+        &mut saved.warnings,
     )
     .await?;
 
@@ -183,8 +186,9 @@ pub(super) async fn save(
     let backup = Backup {
         folders: folders.into(),
         group: group.clone(),
-        metadata: (saved.warnings.first().into_iter())
-            .map(|first| (LACKS.to_owned(), first.clone()))
+        metadata: lack
+            .into_iter()
+            .map(|text| (LACKS.to_owned(), text))
             .chain([(UNPUBLISHED.to_owned(), unpublished.join(" "))])
             .chain([(PLACE.to_owned(), place.to_string())])
             .chain(layers)
@@ -263,7 +267,11 @@ async fn save_images(
     present: Vec<String>,
     content: &StateContent,
     folder: &Path,
+    warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<String, String>, Status> {
+    let mut metadata = BTreeMap::new();
+    metadata.extend(save_archive(images, upload, present, folder.join(PRESENT_IMAGES)).await?);
+
     let mut past = Vec::new();
     for image in content
         .past_images
@@ -273,31 +281,38 @@ async fn save_images(
     {
         past.extend(fetch_image(images, &image).await.ok());
     }
-    let mut metadata = BTreeMap::new();
-    for (file, names) in [(PRESENT_IMAGES, present), (PAST_IMAGES, past)] {
-        if names.is_empty() {
-            continue;
-        }
-        let store = images.store().clone();
-        let archive = blocking(move || {
-            store
-                .save(&names)
-                .map_err(|error| Status::aborted(error.full()))
-        })
-        .await?;
-        match upload.add(archive, folder.join(file)).await {
-            Ok((key, layers)) => drop(metadata.insert(key, layers)),
-            // The present state is worth saving without them.
-            Err(status) if file == PAST_IMAGES && !folder.join(file).exists() => {
-                tracing::warn!(
-                    reason = status.message(),
-                    "the backup lacks the images of earlier releases"
-                );
-            }
-            Err(status) => return Err(status),
+    match save_archive(images, upload, past, folder.join(PAST_IMAGES)).await {
+        Ok(layers) => metadata.extend(layers),
+        // The present state is worth saving without them.
+        Err(status) => {
+            warnings.push(format!(
+                "the backup lacks the images of earlier releases: {}",
+                status.message()
+            ));
+            let _ = fs::remove_file(folder.join(PAST_IMAGES));
         }
     }
     Ok(metadata)
+}
+
+/// Saves some images, and returns the key and the value that name their layers.
+async fn save_archive(
+    images: &Fetcher,
+    upload: &mut Upload<'_>,
+    names: Vec<String>,
+    file: PathBuf,
+) -> Result<Option<(String, String)>, Status> {
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let store = images.store().clone();
+    let archive = blocking(move || {
+        store
+            .save(&names)
+            .map_err(|error| Status::aborted(error.full()))
+    })
+    .await?;
+    upload.add(archive, file).await.map(Some)
 }
 
 /// Returns true if an unpinned image belongs into the snapshot. If no node that is up has it, the previous snapshot's

@@ -100,7 +100,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             );
         }
         // Another deploy may have come meanwhile.
-        request.to = planned.restores;
+        // A time also has the changes by hand since its release.
+        if request.at.is_none() {
+            request.to = planned.restores;
+        }
     }
     let report = Report::begin(client, name).await;
     let done = client.control().rollback_stack(request).await;

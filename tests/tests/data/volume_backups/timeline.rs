@@ -63,11 +63,13 @@ fn each_time_has_its_code_also_after_the_loss_of_the_only_machine() {
 
         node.ok(&format!("c stack rollback --data --yes --at {undone} s"))?;
         check(node, "2 2 undone .")?;
+        node.ok(&format!("c stack rollback --data --yes --at {fixed} s"))?;
+        check(node, "1 1 fixed hot.")?;
         node.prints(
             &format!("c volume restore --at {first} s_data"),
             "returns to its last snapshot before that time, of 20",
         )?;
-        check(node, "2 2 first .")?;
+        check(node, "1 1 first hot.")?;
         node.fails(
             "c volume restore --at 1h s_data",
             "the nearest time that works is 20",

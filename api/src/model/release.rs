@@ -205,6 +205,12 @@ impl Release {
         ) && !self.is_final
     }
 
+    /// Returns true if it comes from Compose files. The cluster's own record of changes by other commands has a message and no user.
+    #[must_use]
+    pub fn is_from_files(&self) -> bool {
+        self.restores.is_none() && (!self.user.is_empty() || self.message.is_empty())
+    }
+
     /// Returns true for a rollback with data.
     #[must_use]
     pub fn returns_data(&self) -> bool {

@@ -216,7 +216,7 @@ impl State {
             .stack
             .iter()
             .flat_map(|stack| self.applied_releases(stack));
-        for deploy in releases.filter(|release| release.restores.is_none()) {
+        for deploy in releases.filter(|release| release.is_from_files()) {
             let Some(spec) = deploy.service(&service.spec.name) else {
                 continue;
             };

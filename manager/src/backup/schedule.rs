@@ -50,7 +50,7 @@ fn is_under_way(release: &Release) -> bool {
 fn changes_of_stacks(state: &State) -> impl Iterator<Item = Meta> {
     let releases = state
         .records::<Release>()
-        .filter(|stored| !is_under_way(stored.content));
+        .filter(|stored| stored.content.is_applied());
     releases
         .map(|stored| (stored.content.stack.as_str(), stored.meta))
         .chain(

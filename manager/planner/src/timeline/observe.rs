@@ -61,14 +61,19 @@ fn next_entry(
         .releases(stack)
         .find(|stored| stored.content.number == number)?;
     let earlier = last.and_then(|last| Some(last.applied_to(release_of(state, stack, last)?)));
-    let observed = Observed::of(state, stack, earlier.as_ref());
+    let is_under_way = applied.result == ReleaseResult::Deploying || applied.is_returning();
+    let mut observed = Observed::of(state, stack, earlier.as_ref());
+    // Only the new version fits migrated data, however long it takes to start.
+    if is_under_way && !observed.migrated_at.is_empty() && !observed.is_migrating {
+        observed.specs = Observed::of(state, stack, None).specs;
+        observed.is_incomplete = false;
+    }
     if observed.specs.is_empty() {
         return None;
     }
 
     let mut from = base.meta.created_at;
     if let (Some(last), Some(earlier)) = (last, &earlier) {
-        let is_under_way = applied.result == ReleaseResult::Deploying || applied.is_returning();
         let is_new_release = number != last.release && base.content.result != ReleaseResult::Failed;
         if (observed.is_incomplete && is_under_way)
             || !(is_new_release || observed.differs_from(earlier))
@@ -114,6 +119,8 @@ struct Observed<'a> {
     specs: Vec<&'a ServiceSpec>,
     /// A service has a new configuration that doesn't serve yet. `specs` has its earlier one.
     is_incomplete: bool,
+    /// That service is a migration.
+    is_migrating: bool,
     migrated_at: Vec<Timestamp>,
     /// For the services with a route, and for all.
     routed_at: Vec<Timestamp>,
@@ -134,6 +141,7 @@ impl<'a> Observed<'a> {
                         && !observed.note_start(state, service, spec) =>
                 {
                     observed.is_incomplete = true;
+                    observed.is_migrating |= spec.job;
                     observed.specs.extend(earlier.service(&spec.name));
                 }
                 _ => observed.specs.push(spec),

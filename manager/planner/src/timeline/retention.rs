@@ -19,7 +19,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 /// run longest, so a script that deploys in a loop displaces its own releases.
 #[must_use]
 pub fn needed_releases(state: &State, stack: &str, now: Timestamp) -> BTreeSet<u32> {
-    let Some(window_ms) = window_ms(state, stack) else {
+    let Some(window_ms) = window_ms(state, stack, now) else {
         return BTreeSet::new();
     };
     let entries = super::entries(state, stack);
@@ -35,13 +35,28 @@ pub fn needed_releases(state: &State, stack: &str, now: Timestamp) -> BTreeSet<u
     numbers.into_iter().take(RELEASES_MAX).collect()
 }
 
-/// Returns the longest time by which a stack's data can return; `None` without backups.
-fn window_ms(state: &State, stack: &str) -> Option<u64> {
-    let policies = state.stacks().get(stack)?.policies.values();
-    policies
+/// Returns the longest time by which a stack's data can return. A stack without backups returns with the whole cluster.
+fn window_ms(state: &State, stack: &str, now: Timestamp) -> Option<u64> {
+    let policies = &state.stacks().get(stack)?.policies;
+    let own = policies
+        .values()
         .flat_map(|policy| &policy.backup)
-        .map(window_of)
+        .map(window_of);
+    let volumes = policies
+        .keys()
+        .filter_map(|name| state.volumes().get(name.as_str()));
+    let last_backups = volumes
+        .flat_map(|volume| &volume.backups)
+        .flat_map(|record| &record.last);
+    own.chain(last_backups.map(|last| now.since_ms(last.at)))
         .max()
+        .or_else(|| {
+            state
+                .all_policies()
+                .flat_map(|(_, policy)| &policy.backup)
+                .map(window_of)
+                .max()
+        })
 }
 
 fn window_of(policy: &BackupPolicy) -> u64 {

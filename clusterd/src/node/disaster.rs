@@ -3,8 +3,8 @@
 use super::Node;
 use super::recover::{Steps, say};
 use agent::StateSnapshot;
-use anyhow::{Result, anyhow};
-use api::model::{Repository, Timestamp};
+use anyhow::{Result, anyhow, bail};
+use api::model::{ContainerSpec, Repository, Timestamp};
 use api::proto::RestoreSource;
 use manager::recovery::Restored;
 use tonic::Status;
@@ -21,6 +21,22 @@ pub(super) struct Source {
 
 fn plain(status: Status) -> anyhow::Error {
     anyhow!("{}", status.message())
+}
+
+/// Fails if an image that no registry has is not on this machine.
+async fn check_images(node: &Node, containers: &[ContainerSpec]) -> Result<()> {
+    for container in containers {
+        if let Some(pinned) = &container.pinned_image
+            && pinned.digest.is_none()
+            && node.local.images.local(&pinned.id).await?.is_none()
+        {
+            bail!(
+                "the backup lacks the image {} of that time; choose another time, or restore without --at",
+                container.image
+            );
+        }
+    }
+    Ok(())
 }
 
 impl Source {
@@ -75,6 +91,9 @@ impl Source {
                 ),
             )
             .await;
+        }
+        if returned.is_some() {
+            check_images(node, &containers).await?;
         }
         let silent = if self.is_rehearsal {
             restored.former_nodes()

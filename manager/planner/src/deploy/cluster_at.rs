@@ -70,11 +70,14 @@ pub fn plan(
     let data = data_of(state, &ran_at(state, stack, at)?, all, at)?;
     let time = rollback::time_of_data(stack, &data, at.0).unwrap_or(at.0);
     let ran = ran_at(state, stack, Timestamp(time))?;
-    let text = format!(
+    let mut text = format!(
         "stack {stack} returns to release {}, which ran at {}",
         ran.number,
         format_timestamp(time)
     );
+    for note in super::rollback::snapshots_of_other_releases(state, &ran, &data) {
+        text += &format!("; {note}");
+    }
     let request = Rollback {
         stack,
         ran: Some(ran),

@@ -101,6 +101,9 @@ pub fn rollback(
         if request.data.is_none() {
             plan.reply
                 .add_remarks(restore_point::newer_backups(state, name, &data));
+        } else {
+            plan.reply
+                .add_remarks(snapshots_of_other_releases(state, release, &data));
         }
     }
     if release.result == ReleaseResult::Failed {
@@ -155,6 +158,24 @@ pub fn rollback(
     changes.extend(data_changes(&data, &plan.reply.kept_data));
     plan.reply.changes = changes;
     Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
+}
+
+/// Names each snapshot that was taken under another release than `target`, as when two volumes have different schedules.
+pub(super) fn snapshots_of_other_releases(
+    state: &State,
+    target: &Release,
+    data: &[ReleaseData],
+) -> Vec<Message> {
+    let snapshots = data
+        .iter()
+        .filter(|entry| entry.kind() != RestoreSource::PointInTime);
+    let notes = snapshots.filter_map(|entry| {
+        let ran = crate::timeline::ran_at(state, &target.stack, entry.taken_at).ok()?.number;
+        (ran != target.number).then(|| {
+            message!("the snapshot of {} is from release {ran}. If it has a database, that lacks the later migrations", entry.volume)
+        })
+    });
+    notes.collect()
 }
 
 /// Warns about each service that the cluster has not returned by itself, because of its data.

@@ -5,7 +5,7 @@ use super::{backup, snapshots};
 use crate::refusal::Refusal;
 use crate::repositories::{cluster_of, generation};
 use api::model::{
-    RestoreData, RestoreSource, RestoreWindow, data_title, nearest_times, short_snapshot,
+    Release, RestoreData, RestoreSource, RestoreWindow, data_title, nearest_times, short_snapshot,
 };
 use api::proto::VolumeSnapshot;
 use api::state::State;
@@ -48,12 +48,28 @@ pub fn data_at(
         let base = backup::best(&Target::new(state, &observed, name), &bases)?;
         return Ok(found_in(base.snapshot, name, Some(at)));
     }
+    drop_undone(state, name, &mut snapshots, at);
     let can_load = load_options(state, name).is_some();
     Ok(snapshots
         .iter()
         .filter(|snapshot| is_before(snapshot, at))
         .filter_map(|snapshot| found_in(snapshot, name, None))
         .rfind(|found| can_load || found.data.source != RestoreSource::Dump))
+}
+
+/// Drops the snapshots whose data the last rollback before a time has discarded.
+fn drop_undone(state: &State, name: &str, snapshots: &mut Vec<VolumeSnapshot>, at: i64) {
+    let rollbacks = state.records::<Release>().filter_map(|stored| {
+        let mut data = stored.content.data.iter();
+        let restored = data.find(|entry| entry.volume == name && entry.restored.is_some())?;
+        Some(restored.taken_at.0 + 1..stored.meta.created_at.0)
+    });
+    let last = rollbacks
+        .filter(|undone| undone.end <= at)
+        .max_by_key(|undone| undone.end);
+    if let Some(undone) = last {
+        snapshots.retain(|snapshot| !undone.contains(&snapshot.at));
+    }
 }
 
 /// Lists show whole seconds, so a snapshot counts for the second in which it was taken.
@@ -91,6 +107,7 @@ pub(super) fn last_before(
     {
         all.retain(|snapshot| generation(state, snapshot).is_some());
     }
+    drop_undone(state, name, &mut all, at);
     let mut by_copy = BTreeMap::new();
     for snapshot in all.iter().filter(|snapshot| is_before(snapshot, at)) {
         let copy = snapshots::part(snapshot, name).map(|part| &part.copy);
@@ -101,7 +118,11 @@ pub(super) fn last_before(
             "{} has no snapshot from before {}", data_title(name), format_timestamp(at);
             "the nearest time that works is {}", format_timestamp(first.at)
         ))),
-        _ => Ok(by_copy.into_values().collect()),
+        None => Err(Refusal::first(message!(
+            "{} has only snapshots of data that a rollback has discarded", data_title(name);
+            "to take one of them, use --snapshot"
+        ))),
+        Some(_) => Ok(by_copy.into_values().collect()),
     }
 }
 

@@ -246,7 +246,7 @@ fn build(
     plan.policies(state, spec);
     plan.finish_routes(state, spec.services.keys());
     plan.reply
-        .add_remarks(volumes::notes::of_deploy(state, &plan.state, spec));
+        .add_remarks(volumes::notes::of_deploy(state, &plan.state, spec, &[]));
     plan.result()
 }
 

@@ -3,8 +3,8 @@
 use crate::lookup;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    Feature, Message, Node, NodeId, Service, aside_origin, aside_time, bin_origin, split_slot,
-    unnamed_slot,
+    Feature, Message, Node, NodeId, ReleaseData, Service, aside_origin, aside_time, bin_origin,
+    split_slot, unnamed_slot,
 };
 use api::state::State;
 use api::{advice, message};
@@ -57,7 +57,7 @@ pub fn holder(state: &State, name: &str, named: &str) -> Result<NodeId, Refusal>
 }
 
 /// Returns the remarks about earlier data for the volumes that a deploy creates. `state` is that before the deploy.
-pub fn of_deploy(state: &State, service: &Service) -> Vec<Message> {
+pub fn of_deploy(state: &State, service: &Service, restored: &[ReleaseData]) -> Vec<Message> {
     let name = &service.spec.name;
     let is_new = !state.services().contains_key(&service.id);
     let is_own = |origin: &&str| {
@@ -80,7 +80,9 @@ pub fn of_deploy(state: &State, service: &Service) -> Vec<Message> {
     };
     let origins = BTreeSet::from_iter(all(state).filter_map(|(_, copy)| bin_origin(copy)));
     let new = origins.into_iter().filter(|origin| {
-        (is_own(origin) || is_mounted(origin)) && volumes().all(|other| other != origin)
+        (is_own(origin) || is_mounted(origin))
+            && volumes().all(|other| other != origin)
+            && restored.iter().all(|data| data.volume != *origin)
     });
     taken
         .into_iter()

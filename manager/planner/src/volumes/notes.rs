@@ -2,8 +2,8 @@
 
 use crate::lookup;
 use api::model::{
-    Message, MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title, is_folder,
-    slot_data_note,
+    Message, MountSource, NodeId, PathKind, ReleaseData, Service, StackSpec, UpdateOrder,
+    data_title, is_folder, slot_data_note,
 };
 use api::state::State;
 use api::{advice, message, warning};
@@ -12,8 +12,13 @@ use scheduler::volumes::{
     Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, may_declare, observe, replicas_share,
 };
 
-/// Returns the remarks of a deploy that changes the state from `before` to `after`.
-pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Message> {
+/// Returns the remarks of a deploy that changes the state from `before` to `after`. `restored` is the data of a rollback.
+pub fn of_deploy(
+    before: &State,
+    after: &State,
+    stack: &StackSpec,
+    restored: &[ReleaseData],
+) -> Vec<Message> {
     let observed = std::cell::LazyCell::new(|| observe(after));
     let mut notes = Vec::new();
     for service in stack
@@ -25,7 +30,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Messag
         // An image that the stack builds is no database.
         let may_be_database = !stack.services[name].is_built;
         notes.extend(super::plugins::notes(after, service));
-        notes.extend(super::bin::of_deploy(before, service));
+        notes.extend(super::bin::of_deploy(before, service, restored));
         for data in SlotRef::new(service, 1)
             .data()
             .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))

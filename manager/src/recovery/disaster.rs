@@ -53,6 +53,7 @@ impl Restored {
         snapshots: &[VolumeSnapshot],
         now: Timestamp,
     ) -> Result<Returned, RecoverError> {
+        cluster_at::check_time(&self.state(), at).map_err(unreachable_time)?;
         let mut returned = Returned {
             at,
             later_volumes: BTreeSet::new(),

@@ -5,11 +5,11 @@ use crate::refusal::Refusal;
 use crate::restore::point_in_time::data_at;
 use crate::restore::{rollback, snapshots};
 use crate::timeline;
-use api::advice;
 use api::model::{Release, ReleaseData, RemovedStack, StackClone, Timestamp};
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State};
 use api::text::format_timestamp;
+use api::{advice, message};
 use scheduler::releases::restore_point::written_by;
 
 /// Returns the names of the stacks, with those that were removed after a time.
@@ -28,13 +28,29 @@ pub fn stacks(state: &State, at: Timestamp) -> Vec<String> {
         .collect()
 }
 
+/// Refuses a time before all stacks. It is a mistake, and would bring the newest data.
+pub fn check_time(state: &State, at: Timestamp) -> Result<(), Refusal> {
+    let stacks = stacks(state, at);
+    if !stacks.is_empty()
+        && stacks
+            .iter()
+            .all(|stack| timeline::began_after(state, stack, at))
+    {
+        return Err(Refusal::first(message!(
+            "no stack ran at {}", format_timestamp(at.0);
+            "choose a later time"
+        )));
+    }
+    Ok(())
+}
+
 /// The return of one stack.
 #[derive(Default)]
 pub struct Return {
     pub ops: Vec<Op>,
     /// Line for the user.
     pub text: String,
-    /// Volumes that get their newest data, because the stack is younger than the time.
+    /// Volumes that get their newest data, because they are younger than the time.
     pub later_volumes: Vec<String>,
 }
 
@@ -78,6 +94,7 @@ pub fn plan(
     for note in super::rollback::snapshots_of_other_releases(state, &ran, &data) {
         text += &format!("; {note}");
     }
+    let later_volumes = later_volumes(newest, &ran, all, at);
     let request = Rollback {
         stack,
         ran: Some(ran),
@@ -92,14 +109,32 @@ pub fn plan(
     Ok(Return {
         ops,
         text,
-        later_volumes: Vec::new(),
+        later_volumes,
     })
+}
+
+/// Returns the volumes that were added after the release that `ran` at a time, and that have no snapshot of that time.
+fn later_volumes(
+    newest: &Release,
+    ran: &Release,
+    all: &[VolumeSnapshot],
+    at: Timestamp,
+) -> Vec<String> {
+    let used = written_by(ran);
+    written_by(newest)
+        .into_iter()
+        .filter(|name| !used.contains(name))
+        .filter(|name| {
+            !all.iter()
+                .any(|snapshot| snapshot.at <= at.0 && snapshots::part(snapshot, name).is_some())
+        })
+        .collect()
 }
 
 fn ran_at(state: &State, stack: &str, at: Timestamp) -> Result<Release, Refusal> {
     timeline::ran_at(state, stack, at).map_err(|refusal| {
         Refusal::first(refusal.text.and(advice!(
-            "choose another time, or restore without --at and then roll each stack back"
+            "choose another time, or restore without --at and then roll the other stacks back"
         )))
     })
 }

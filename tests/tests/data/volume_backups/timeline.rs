@@ -65,6 +65,10 @@ fn each_time_has_its_code_also_after_the_loss_of_the_only_machine() {
         check(node, "2 2 undone .")?;
         node.ok(&format!("c stack rollback --data --yes --at {fixed} s"))?;
         check(node, "1 1 fixed hot.")?;
+        // The newest snapshot has the data that this rollback has discarded.
+        let returned = super::next_second(node)?;
+        node.ok(&format!("c stack rollback --data --yes --at {returned} s"))?;
+        check(node, "1 1 fixed hot.")?;
         node.prints(
             &format!("c volume restore --at {first} s_data"),
             "returns to its last snapshot before that time, of 20",
@@ -98,5 +102,48 @@ fn each_time_has_its_code_also_after_the_loss_of_the_only_machine() {
         check(node, "1 1 fixed hot.")?;
         node.ok(&format!("c stack rollback --data --yes --at {undone} s"))?;
         check(node, "2 2 undone .")
+    }));
+}
+
+#[test]
+fn a_time_returns_although_volumes_were_removed_and_added_since() {
+    let lab = Lab::builder().nodes(1).own_disks().up().expect("a lab");
+    let node = Shell(lab.node(1));
+    lab.passes(S3Server::start(&lab).and_then(|server| {
+        create_offsite(node, &server)?;
+        node.ok(&format!(
+            "c image load -i '{}'",
+            paths::image("busybox")?.display()
+        ))?;
+        node.ok(r"mkdir app; printf 'FROM busybox:1\nCOPY code /\n' >app/Dockerfile")?;
+        node.write(FILE)?;
+        release(node, 1)?;
+        let first = save(node, "first")?;
+
+        node.ok("c stack rm s")?;
+        node.prints_soon("c volume rm s_data && echo gone", "gone")?;
+        let said = node.ok(&format!(
+            "c stack rollback --data --yes --at {first} s 2>&1"
+        ))?;
+        ensure!(!said.contains("empty volume"), "{said}");
+        check(node, "1 1 first .")?;
+
+        let file = FILE.replace("'data:/data'", "'data:/data', 'more:/more'");
+        node.write(&format!("{file}\n  more: {{}}"))?;
+        release(node, 2)?;
+        save(node, "second")?;
+        node.ok("c backup --to offsite")?;
+
+        let keys = node.ok("cat keys")?;
+        node.0.replace_disk()?;
+        node.0.reboot()?;
+        create(node)?;
+        let restore = format!(
+            "echo '{keys}' >keys; c restore --keys-file keys --passphrase-file pass --from {}",
+            server.location("shop")
+        );
+        node.fails(&format!("{restore} --at 2h"), "no stack ran at")?;
+        node.ok(&format!("{restore} --at {first}"))?;
+        check(node, "1 1 first .")
     }));
 }

@@ -140,16 +140,15 @@ impl Example {
             ..
         } = self;
         let script = format!(
-            r#"start=${{EPOCHREALTIME/./}}
+            r#"read -r start idle </proc/uptime
             {command} >/dev/null 2>&1 &
-            until exec 3<>/dev/tcp/127.0.0.1/{port}; do kill -0 $! || exit; sleep 0.01; done 2>/dev/null
-            printf "GET / HTTP/1.0\r\nHost: notes.test\r\n\r\n" | cat >&3
-            read -r <&3 2>/dev/null
-            echo $((${{EPOCHREALTIME/./}} - start))"#
+            until busybox nc 127.0.0.1 {port} -e true 2>/dev/null; do kill -0 $! || exit; sleep 0.01; done
+            busybox wget -qO /dev/null --header "Host: notes.test" http://127.0.0.1:{port}/ 2>/dev/null
+            busybox awk "{{print \$1 - $start}}" /proc/uptime"#
         );
-        let microseconds = site.sh(&format!(
-            "clusterctl service run notes_{service} -- bash -c '{script}'"
+        let seconds = site.sh(&format!(
+            "clusterctl service run notes_{service} -- sh -c '{script}'"
         ))?;
-        Ok(microseconds.trim().parse::<f64>()? / 1e6)
+        Ok(seconds.trim().parse()?)
     }
 }

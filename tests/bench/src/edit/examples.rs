@@ -58,14 +58,37 @@ const EXAMPLES: [Example; 4] = [
 ];
 
 pub(super) fn measure(bin_dir: &Path, samples: &mut Samples) -> Result<()> {
+    measure_compose(bin_dir, samples)?;
     for example in &EXAMPLES {
         example.measure_ours(bin_dir, samples)?;
     }
+    Ok(())
+}
+
+/// Gives dockerd the image of Redis. Its archive is a plain OCI layout, which dockerd can't load.
+fn convert_redis(bin_dir: &Path, peer: &Lab) -> Result<()> {
+    let lab = Lab::builder().nodes(1).bin_dir(bin_dir.into()).up()?;
+    let script = format!(
+        "clusterctl image load -i '{}'; clusterctl image save -o '{}/redis.tar' redis:7",
+        paths::image("redis")?.display(),
+        peer.record().dir()?.display()
+    );
+    sh(&lab, lab.node(1), &script)?;
+    sh(
+        peer,
+        peer.node(1),
+        &format!("{DOCKER} image load -i redis.tar"),
+    )
+    .map(drop)
+}
+
+fn measure_compose(bin_dir: &Path, samples: &mut Samples) -> Result<()> {
     let swarm = Swarm::up(bin_dir.into())?;
     std::os::unix::fs::symlink(
         paths::docker_plugins()?,
         swarm.lab().record().dir()?.join("cli-plugins"),
     )?;
+    convert_redis(bin_dir, swarm.lab())?;
     EXAMPLES
         .iter()
         .try_for_each(|example| example.measure_compose(swarm.lab(), samples))
@@ -122,6 +145,10 @@ impl Example {
         ))?;
         site.sh("find . -name production.rb -exec sed -i /force_ssl/d {} +")?;
         for image in self.images {
+            // `convert_redis` has loaded it.
+            if client == DOCKER && *image == "redis" {
+                continue;
+            }
             site.sh(&format!(
                 "{client} image load -i '{}'",
                 paths::image(image)?.display()

@@ -1,4 +1,4 @@
-//! What each stack has run at each second, so that data of a time returns with the code that fits it.
+//! Records what each stack has run at each second, so that data of a time returns with the code that fits it.
 //!
 //! `observe` adds the entries, and `retention` decides how long they and their releases last. Only a cluster with a repository
 //! stores timelines.

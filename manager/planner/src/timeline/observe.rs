@@ -119,7 +119,7 @@ struct Observed<'a> {
     specs: Vec<&'a ServiceSpec>,
     /// A service has a new configuration that doesn't serve yet. `specs` has its earlier one.
     is_incomplete: bool,
-    /// That service is a migration.
+    /// A migration with a new configuration hasn't completed yet.
     is_migrating: bool,
     migrated_at: Vec<Timestamp>,
     /// For the services with a route, and for all.

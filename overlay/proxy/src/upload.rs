@@ -6,17 +6,22 @@ use http::{HeaderMap, Version};
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use std::{
+    future::poll_fn,
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll, ready},
     time::Duration,
 };
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 /// Each kept piece may hold on to a whole read buffer.
 const REPLAY_PIECES_MAX: usize = 16;
 /// Waiting time that a client earns with each byte. A slower client than 100 bytes a second runs out of time.
 const TIME_PER_BYTE: Duration = Duration::from_millis(10);
+
+/// Time for which an HTTP/2 client may keep sending after its response.
+const LINGER: Duration = Duration::from_secs(2);
 
 /// A body that several attempts can read, one after another. An empty one allocates nothing.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +33,8 @@ pub(crate) struct Upload {
 
 #[derive(Debug)]
 struct State {
-    body: Incoming,
+    /// Present until the drop.
+    body: Option<Incoming>,
     is_http2: bool,
     /// All pieces so far; absent once they exceed the limits or the response has begun.
     kept: Option<Vec<Bytes>>,
@@ -58,7 +64,7 @@ impl Upload {
         }
         let length = body.size_hint().exact();
         let state = State {
-            body,
+            body: Some(body),
             is_http2: version == Version::HTTP_2,
             kept: Some(Vec::new()),
             trailers: None,
@@ -140,7 +146,8 @@ impl Upload {
 impl State {
     /// Returns the client's next piece, or `None` at the end of the body.
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
-        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+        let body = self.body.as_mut().ok_or(Failure::Cancelled)?;
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
             if self.stall_max.is_none() {
                 return Poll::Pending;
             }
@@ -156,7 +163,7 @@ impl State {
         Poll::Ready(match frame.map(Frame::into_data) {
             Some(Ok(piece)) => self.count(&piece).map(|()| Some(piece)),
             // hyper reports a reset without an error code as the end of the body.
-            None if self.is_http2 && !self.body.is_end_stream() => Err(Failure::InvalidBody),
+            None if self.is_http2 && !body.is_end_stream() => Err(Failure::InvalidBody),
             end => {
                 let trailers = end.and_then(|end| end.err()?.into_trailers().ok());
                 self.trailers = trailers.as_ref().map(headers::clean_trailers);
@@ -173,7 +180,7 @@ impl State {
         }
         let earned = TIME_PER_BYTE * u32::try_from(piece.len()).unwrap_or(u32::MAX);
         self.credit = (self.credit + earned).min(self.stall_max.unwrap_or_default());
-        self.is_complete = self.body.is_end_stream();
+        self.is_complete = self.body.as_ref().is_some_and(Body::is_end_stream);
         match &mut self.kept {
             Some(kept) if self.bytes <= REPLAY_BYTES_MAX && kept.len() < REPLAY_PIECES_MAX => {
                 kept.push(piece.clone());
@@ -181,6 +188,23 @@ impl State {
             _ => self.kept = None,
         }
         Ok(())
+    }
+}
+
+impl Drop for State {
+    /// Discards the rest of a body that the response has overtaken. Dropping it would reset the stream at once, and curl
+    /// 7.88 then loses the response.
+    fn drop(&mut self) {
+        if !self.is_http2 || self.is_complete || self.failure.is_some() {
+            return;
+        }
+        if let Some(mut body) = self.body.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(timeout(LINGER, async move {
+                while let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {}
+            }));
+        }
     }
 }
 

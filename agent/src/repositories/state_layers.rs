@@ -224,8 +224,8 @@ pub(super) fn unwritable(error: io::Error) -> Status {
 
 /// Opens a restored file, unless it is a link or a device.
 pub(super) fn open_plain(path: &Path) -> io::Result<File> {
-    match fs::symlink_metadata(path)?.is_file() {
-        true => File::open(path),
-        false => Err(io::Error::other(format!("{path:?} is no regular file"))),
+    if !fs::symlink_metadata(path)?.is_file() {
+        return Err(io::Error::other(format!("{path:?} is no regular file")));
     }
+    File::open(path)
 }

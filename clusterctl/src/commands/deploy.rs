@@ -199,7 +199,9 @@ async fn deploy(
     };
     spec.only = only::services(&spec, &args.only)?;
     for warning in &warnings {
-        checkout.map(|it| it.refuse(warning)).transpose()?;
+        if let Some(checkout) = checkout {
+            checkout.refuse(warning)?;
+        }
         if !args.no_build {
             builds::refuse_old_image(client, &spec, warning).await?;
         }

@@ -351,6 +351,17 @@ fn retention(
                 .map(|it| it.id.clone()),
         );
     }
+    let mut pins = Vec::new();
+    for point in &request.restore_points {
+        if point.replays {
+            pins.push(Pin {
+                snapshot: point.snapshot.clone(),
+                at: point.taken_at,
+            });
+        } else {
+            protect.push(point.snapshot.clone());
+        }
+    }
     let day =
         |it: &Snapshot| Some(it.time.duration_since(UNIX_EPOCH).ok()?.as_secs() / DAY_SECONDS);
     Some(Forget {
@@ -365,10 +376,7 @@ fn retention(
             yearly: keep.yearly,
         },
         protect,
-        pins: Vec::from_iter(request.restore_points.iter().map(|point| Pin {
-            snapshot: point.snapshot.clone(),
-            at: point.taken_at,
-        })),
+        pins,
         time_zone: request.time_zone.clone(),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
         prune: new.is_none_or(|new| day(previous) != day(new)),

@@ -91,9 +91,19 @@ impl Backup {
                 })
             });
         let archived = Vec::from_iter(archived);
-        let points = state
-            .records::<Release>()
-            .flat_map(|release| &release.content.data);
+        let points = state.records::<Release>().flat_map(|release| {
+            let in_archives = release
+                .content
+                .data
+                .iter()
+                .filter(|point| point.kind() == RestoreSource::PointInTime);
+            in_archives.chain(
+                release
+                    .content
+                    .restore_point()
+                    .filter(|point| point.kind() != RestoreSource::PointInTime),
+            )
+        });
         let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
         let descent = |name: &str| {
             let volume = observed.volumes.get(name)?;
@@ -114,10 +124,7 @@ impl Backup {
                 cluster: cluster_of(state),
                 series,
                 archived,
-                restore_points: points
-                    .filter(|point| point.kind() == RestoreSource::PointInTime)
-                    .map(Into::into)
-                    .collect(),
+                restore_points: points.map(Into::into).collect(),
                 parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {
                     descent: descent(&name),
                     name,

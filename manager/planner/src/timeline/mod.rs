@@ -38,6 +38,9 @@ pub fn ran_at(state: &State, stack: &str, at: Timestamp) -> Result<Release, Refu
     }
     match release_of(state, stack, entry) {
         Some(release) => Ok(entry.applied_to(release)),
+        None if entry.release == retention::SEVERAL_RELEASES => Err(Refusal::first(message!(
+            "stack {stack} no longer keeps the release that ran at {time}"
+        ))),
         None => Err(Refusal::first(message!(
             "stack {stack} ran release {} at {time}, and no longer keeps it",
             entry.release

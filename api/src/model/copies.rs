@@ -37,6 +37,8 @@ pub struct Line {
     pub start: Descent,
     /// Snapshot that was restored there.
     pub origin: Option<VolumeBackup>,
+    /// Time of that restore. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    pub restored_at: Option<Timestamp>,
 }
 
 fn key(copy: &VolumeCopy) -> CopyId {
@@ -56,6 +58,7 @@ impl Line {
             copy: id,
             start,
             origin,
+            restored_at: None,
         }
     }
 }
@@ -72,6 +75,7 @@ impl ClusterVolume {
                 ..Descent::default()
             },
             origin: None,
+            restored_at: None,
         })
     }
 

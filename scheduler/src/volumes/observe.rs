@@ -30,6 +30,8 @@ pub struct Observed<'a> {
     pub demand: Demand<'a>,
     /// Revision of the state, if all managers know lines of descent.
     pub place: Option<u64>,
+    /// Feature level of the cluster.
+    pub level: u32,
 }
 
 impl<'a> Observed<'a> {
@@ -141,6 +143,7 @@ fn observe_part<'a>(
         volumes,
         demand,
         place: (state.level() >= LEVEL_0_4).then(|| state.revision()),
+        level: state.level(),
     }
 }
 

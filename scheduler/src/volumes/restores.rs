@@ -12,9 +12,9 @@ use super::moves::tasks_with;
 use super::{Observed, put};
 use crate::view::is_live;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Line, Message, Node, NodeId, NodeState, Reason, RestoreOwner,
-    RestoreStep, Service, Task, TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore,
-    is_folder,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_6, Line, Message, Node, NodeId, NodeState, Reason,
+    RestoreOwner, RestoreStep, Service, Task, TaskState, Timestamp, VolumeBackup, VolumeCopy,
+    VolumeRestore, is_folder,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -168,7 +168,9 @@ pub fn finish(
                         snapshot: restore.snapshot.clone(),
                         ..VolumeBackup::default()
                     });
-                volume.set_line(node.id, Line::continued(restore.copy, place, origin));
+                let mut line = Line::continued(restore.copy, place, origin);
+                line.restored_at = (observed.level >= LEVEL_0_6).then_some(now);
+                volume.set_line(node.id, line);
             }
             volume.last_restore = Some(VolumeRestore {
                 step: RestoreStep::Done,

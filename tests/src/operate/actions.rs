@@ -106,6 +106,7 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         }
         Action::RestoreAt => archive::go_back(cluster, false),
         Action::RollbackAt => archive::go_back(cluster, true),
+        Action::SnapshotAt => restore_between_snapshots(cluster, Store::Ledger),
         Action::Burn => archive::burn(cluster),
         Action::Clone => super::copies::clone(cluster),
         Action::Rehearse => super::copies::rehearse(cluster),
@@ -177,6 +178,23 @@ fn oldest_snapshot(cluster: &mut Cluster<'_>, store: Store) -> Result<Snapshot> 
     }
     let mut snapshots = cluster.snapshots(store)?.into_iter();
     snapshots.next().context("no snapshot is listed")
+}
+
+fn restore_between_snapshots(cluster: &mut Cluster<'_>, store: Store) -> Result<()> {
+    cluster.insist(&backup(store))?;
+    let taken_at = cluster
+        .snapshots(store)?
+        .pop()
+        .context("no snapshot is listed")?
+        .taken_at;
+    let time = jiff::Timestamp::now();
+    // A snapshot counts for its whole second.
+    thread::sleep(Duration::from_secs(1));
+    cluster.insist(&backup(store))?;
+    cluster.allow_loss(store, taken_at);
+    cluster.insist(&format!("volume restore --at {time} {}", store.name()))?;
+    cluster.restored.insert(store, (taken_at, now_ms()));
+    Ok(())
 }
 
 fn restore(store: Store, snapshot: &Snapshot) -> String {

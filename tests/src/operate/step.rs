@@ -41,6 +41,8 @@ pub enum Action {
     RestoreAt,
     /// Does the same after a release, with a rollback.
     RollbackAt,
+    /// Returns the ledger, which has no WAL archive, to a time between two snapshots.
+    SnapshotAt,
     /// Destroys the database's node with its disk, and continues from the archive.
     Burn,
     /// Copies the stack, and drops the copy's table.
@@ -143,7 +145,12 @@ fn actions() -> Vec<Vec<Action>> {
         Release::ALL.map(Action::Release).into(),
         vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
-        vec![Action::RestoreAt, Action::RollbackAt, Action::Burn],
+        vec![
+            Action::RestoreAt,
+            Action::RollbackAt,
+            Action::SnapshotAt,
+            Action::Burn,
+        ],
         vec![Action::Clone, Action::Rehearse],
         vec![Action::Promote],
         vec![Action::EndExec, Action::EndlessBuild],
@@ -244,6 +251,7 @@ impl fmt::Display for Action {
             Self::PutBack(store) => write!(f, "put-back {}", store.key()),
             Self::RestoreAt => write!(f, "restore-at"),
             Self::RollbackAt => write!(f, "rollback-at"),
+            Self::SnapshotAt => write!(f, "snapshot-at"),
             Self::Burn => write!(f, "burn"),
             Self::Clone => write!(f, "clone"),
             Self::Rehearse => write!(f, "rehearse"),

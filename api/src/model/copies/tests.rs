@@ -227,6 +227,7 @@ fn a_standby_competes_with_snapshots_by_its_time_unless_its_volume_was_emptied()
             ..Descent::default()
         },
         origin: None,
+        restored_at: None,
     };
     let best = |copies, id| ranked(copies, Some(&line(id)));
     assert_eq!(

@@ -57,14 +57,22 @@ pub fn data_at(
         .rfind(|found| can_load || found.data.source != RestoreSource::Dump))
 }
 
-/// Drops the snapshots whose data the last rollback before a time has discarded.
+/// Drops the snapshots whose data the last rollback or restore before a time has discarded.
 fn drop_undone(state: &State, name: &str, snapshots: &mut Vec<VolumeSnapshot>, at: i64) {
     let rollbacks = state.records::<Release>().filter_map(|stored| {
         let mut data = stored.content.data.iter();
         let restored = data.find(|entry| entry.volume == name && entry.restored.is_some())?;
         Some(restored.taken_at.0 + 1..stored.meta.created_at.0)
     });
+    let restore = state
+        .volumes()
+        .get(name)
+        .and_then(|volume| match &volume.lines[..] {
+            [line] => Some(line.origin.as_ref()?.at.0 + 1..line.restored_at?.0),
+            _ => None,
+        });
     let last = rollbacks
+        .chain(restore)
         .filter(|undone| undone.end <= at)
         .max_by_key(|undone| undone.end);
     if let Some(undone) = last {
@@ -119,7 +127,7 @@ pub(super) fn last_before(
             "the nearest time that works is {}", format_timestamp(first.at)
         ))),
         None => Err(Refusal::first(message!(
-            "{} has only snapshots of data that a rollback has discarded", data_title(name);
+            "{} has only snapshots of data that a restore has discarded", data_title(name);
             "to take one of them, use --snapshot"
         ))),
         Some(_) => Ok(by_copy.into_values().collect()),

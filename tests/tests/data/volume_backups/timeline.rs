@@ -74,6 +74,9 @@ fn each_time_has_its_code_also_after_the_loss_of_the_only_machine() {
             "returns to its last snapshot before that time, of 20",
         )?;
         check(node, "1 1 first hot.")?;
+        let restored = super::next_second(node)?;
+        node.ok(&format!("c volume restore --at {restored} s_data"))?;
+        check(node, "1 1 first hot.")?;
         node.fails(
             "c volume restore --at 1h s_data",
             "the nearest time that works is 20",

@@ -502,8 +502,13 @@ pub fn scheduled<'o>(
             let works_at = (is_new && !awaits_slot)
                 .then(|| works_at(state, observed, &name, *node))
                 .flatten();
-            let base_due =
-                record.and_then(|record| record.base_due.filter(|at| Some(*at) > record.due));
+            // After a restore, the record still has the due time of the replaced data's archive.
+            let archive = volume
+                .copy_on(*node)
+                .and_then(|own| super::archives::of(state, volume, own));
+            let base_due = archive
+                .and(record)
+                .and_then(|record| record.base_due.filter(|at| Some(*at) > record.due));
             let scheduled = Scheduled {
                 volume,
                 copy,

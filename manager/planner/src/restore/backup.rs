@@ -236,6 +236,11 @@ pub fn begin(
             format_timestamp(choice.snapshot.at)
         ));
     }
+    notes.extend(
+        parts
+            .keys()
+            .filter_map(|name| super::notes::new_archive(state, name)),
+    );
     let ops = volumes.into_iter().map(put).collect();
     Ok(Planned { ops, notes })
 }

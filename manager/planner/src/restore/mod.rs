@@ -17,6 +17,7 @@
 
 pub mod backup;
 pub mod dump_loader;
+pub mod notes;
 mod placement;
 pub mod point_in_time;
 pub mod put_back;

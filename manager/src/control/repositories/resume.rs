@@ -4,6 +4,7 @@ use super::snapshots;
 use crate::control::{Change, Control};
 use api::proto::{RemainingRestores, ResumeRestoreRequest};
 use api::state::State;
+use planner::restore::notes;
 use planner::restore::resume::{Listings, plan};
 use tonic::Status;
 
@@ -24,6 +25,7 @@ pub async fn resume(
     }
     let change = |state: &State, _| {
         let (ops, answer) = plan(state, &request, &listings, &mut rand::random)?;
+        control.remarks().extend(notes::of_resume(state, &ops));
         Ok(Change { ops, answer })
     };
     control.change(change).await

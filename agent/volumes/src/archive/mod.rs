@@ -1,5 +1,6 @@
 //! Tar archives that keep numeric owners, modes, mtimes, extended attributes, links and holes.
 
+mod checkout;
 mod digest;
 mod headers;
 #[cfg(target_os = "linux")]
@@ -10,6 +11,7 @@ mod reader;
 #[cfg(target_os = "linux")]
 mod unpack;
 
+pub use checkout::{CheckoutLimits, repack_as_checkout};
 pub use digest::digest;
 pub use portable::{Owners, pack_portable};
 #[cfg(target_os = "linux")]

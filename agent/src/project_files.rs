@@ -5,7 +5,8 @@
 use crate::volumes::{Volumes, name_for, path_kinds};
 use api::Streaming;
 use api::model::{
-    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, PathKind, is_project_digest,
+    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, PathKind, UPLOAD_BYTES_MAX,
+    is_project_digest,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{DataChunk, FilesRequest};
@@ -198,9 +199,9 @@ fn digest_of(path: &str, owners: archive::Owners) -> io::Result<String> {
 pub(crate) fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
-    if io::copy(&mut input.take(PROJECT_BYTES_MAX + 1), &mut file)? > PROJECT_BYTES_MAX {
+    if io::copy(&mut input.take(UPLOAD_BYTES_MAX + 1), &mut file)? > UPLOAD_BYTES_MAX {
         return Err(io::Error::other(format!(
-            "project files have at most {PROJECT_BYTES_MAX} bytes"
+            "project files have at most {UPLOAD_BYTES_MAX} bytes"
         )));
     }
     if archive::digest(BufReader::new(file.reopen()?))? != digest {

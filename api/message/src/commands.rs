@@ -168,12 +168,14 @@ commands! {
         stack_logins(stack, registries: Vec<String>): None = "clusterctl stack link {}[ --registry-login {}]";
         stack_ls(): None = "clusterctl stack ls";
         stack_output(stack, run: u64): None = "clusterctl stack source {} --output {}";
+        stack_link_uploads(stack): None = "clusterctl stack link {} --uploads";
         stack_resume(stack): Pause = "clusterctl stack resume {}";
         stack_clone(source, name): Pause = "clusterctl stack clone {} {}";
         stack_rm(stack): Data = "clusterctl stack rm {}";
         stack_rollback(stack): Pause = "clusterctl stack rollback {}";
         stack_rollback_data(release: u64, stack): Changes = "clusterctl stack rollback --data --to {} {}";
         stack_rollback_to(release: u64, stack): Pause = "clusterctl stack rollback --to {} {}";
+        stack_unlink(stack): None = "clusterctl stack unlink {}";
         stack_source(stack: Option<&str>): None = "clusterctl stack source[ {}]";
         stack_tag(stack): Pause = "clusterctl stack link {} --tag PATTERN";
         stats(): None = "clusterctl stats --no-stream";
@@ -181,9 +183,12 @@ commands! {
         status_verbose(): None = "clusterctl status --verbose";
         unlock(): None = "clusterctl unlock";
         unlock_key(): None = "clusterctl unlock-key";
+        user_add_deployer(stack): None = "clusterctl user add NAME --role deployer --stack {} --token";
         user_add_admin(): None = "clusterctl user add NAME --role admin";
         user_ls(): None = "clusterctl user ls";
         user_password(user): None = "clusterctl user update {} --password";
+        user_rm(user): None = "clusterctl user rm {}";
+        user_token(user): None = "clusterctl user update {} --token";
         user_update(user): None = "clusterctl user update {}";
         volume_acknowledge(volume): None = "clusterctl volume acknowledge {}";
         volume_backup(volume): None = "clusterctl volume backup {}";

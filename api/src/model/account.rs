@@ -1,4 +1,4 @@
-//! Users of the dashboard.
+//! Users of the dashboard, and the deploy tokens of pipelines.
 
 use super::{Confidential, Timestamp};
 use crate::wire::Proto;
@@ -25,6 +25,8 @@ pub struct Account {
     pub wrong_codes: u32,
     /// Time of the last such login.
     pub wrong_code_at: Timestamp,
+    /// Token of a deployer, which has no password. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    pub token: Option<AccountLogin>,
 }
 
 impl Account {
@@ -52,7 +54,7 @@ pub struct PasswordHash {
     pub digest: Confidential,
 }
 
-/// Session of an [`Account`].
+/// Session or deploy token of an [`Account`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
 pub struct AccountLogin {
     /// SHA-256 of the session's token in lower-case hex.
@@ -74,6 +76,8 @@ pub enum AccountRole {
     Operator,
     /// Has all rights.
     Admin,
+    /// Deploys one stack with a token, rolls it back, and runs commands in it.
+    Deployer,
 }
 
 impl AccountRole {
@@ -84,6 +88,7 @@ impl AccountRole {
             Self::Viewer => "viewer",
             Self::Operator => "operator",
             Self::Admin => "admin",
+            Self::Deployer => "deployer",
         }
     }
 }

@@ -65,6 +65,7 @@ impl Feature {
     pub const ARCHIVE_INTERVAL: Self = Self::new(LEVEL_0_6, "archive_every");
     pub const ASSETS: Self = Self::new(LEVEL_0_6, "x-assets");
     pub const PARTIAL_DEPLOY: Self = Self::new(LEVEL_0_6, "--only");
+    pub const DEPLOY_TOKENS: Self = Self::new(LEVEL_0_6, "deploy tokens");
     pub const BUILD_CONTEXTS: Self = Self::new(LEVEL_0_6, "additional_contexts");
 }
 

@@ -461,6 +461,8 @@ pub enum FindingKind {
     Source,
     /// Logins with a user's password keep failing at the second factor.
     WrongCodes,
+    /// A deploy token expires soon, or has expired.
+    TokenExpiry,
     /// A setting depends on a host name or an address that its node no longer has.
     FormerName,
     /// A machine has updates that need a reboot.
@@ -530,6 +532,7 @@ impl FindingKind {
             Self::Dns => "dns",
             Self::Source => "source",
             Self::WrongCodes => "wrong_codes",
+            Self::TokenExpiry => "token_expiry",
             Self::FormerName => "former_name",
             Self::Reboot => "reboot",
             Self::MixedVersions => "mixed_versions",

@@ -1,4 +1,4 @@
-//! Sources: Git repositories from which the leader deploys stacks.
+//! Sources: Git repositories and uploads, from which the leader deploys stacks.
 
 use super::{Confidential, FailureCause, Message, NodeId, Schedule, Timestamp};
 use crate::wire::Proto;
@@ -10,6 +10,13 @@ const PLACES: &str = "/srv/clusterd";
 pub const SOURCE_TAG: &str = "git";
 /// Variable of the Compose files that has the id of the commit.
 pub const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
+
+/// Largest size of the files of a commit or an upload.
+pub const CHECKOUT_BYTES_MAX: u64 = 500_000_000;
+/// Largest number of those files.
+pub const CHECKOUT_FILES_MAX: usize = 200_000;
+/// Largest size of an upload's tar archive, which has headers for each file.
+pub const UPLOAD_BYTES_MAX: u64 = 1_000_000_000;
 
 /// The source of a stack. Its record has the name of the stack. Needs [`LEVEL_0_3`](super::LEVEL_0_3).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
@@ -36,6 +43,8 @@ pub struct StackSource {
     pub runs: Vec<SourceRun>,
     /// Builds get only the images that are allowed or come from a registry. False for a link from before 0.4.0.
     pub is_closed: bool,
+    /// The newest archive of a stack that takes uploads. It stands for the head of a branch.
+    pub upload: Option<SourceUpload>,
 }
 
 impl StackSource {
@@ -44,6 +53,19 @@ impl StackSource {
     pub fn running(&self) -> Option<&SourceRun> {
         (self.runs.first()).filter(|run| run.result == RunResult::Running)
     }
+}
+
+/// An archive that a deploy token has sent. Managers keep it among the project files.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct SourceUpload {
+    /// Number within the source. A later upload has a higher one.
+    pub number: u64,
+    /// Digest of the files, which serves as the id of the commit.
+    pub digest: String,
+    /// Name of the token's user.
+    pub user: String,
+    /// Description of the release; may be empty.
+    pub subject: String,
 }
 
 /// The administrator's choices for a source.
@@ -66,9 +88,33 @@ pub struct SourceSettings {
     pub pull_schedule: String,
     /// Pattern of the tags whose highest version is deployed instead of a branch. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     pub tag: String,
+    /// Deploy tokens upload the commits, and `url` is empty. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    pub uploads: bool,
 }
 
 impl SourceSettings {
+    /// Returns the URL of the repository, or the word for uploads.
+    #[must_use]
+    pub fn origin(&self) -> &str {
+        if self.uploads { "uploads" } else { &self.url }
+    }
+
+    /// Returns the subject of a sentence about the limits of a deploy.
+    #[must_use]
+    pub fn any_commit(&self) -> &'static str {
+        if self.uploads {
+            "an upload"
+        } else {
+            "a commit"
+        }
+    }
+
+    /// Returns the word for the files of one deploy.
+    #[must_use]
+    pub fn noun(&self) -> &'static str {
+        if self.uploads { "upload" } else { "commit" }
+    }
+
     /// Returns true if commits may give tasks power over their nodes.
     #[must_use]
     pub fn allows_power(&self) -> bool {
@@ -152,9 +198,18 @@ pub struct SourceRun {
     /// Routes and ports of other stacks that the commit needs. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
     #[serde(skip)]
     pub awaited: Vec<String>,
+    /// Number of its [`SourceUpload`]; 0 for a commit from Git.
+    #[serde(skip)]
+    pub upload: u64,
 }
 
 impl SourceRun {
+    /// Returns true if a deploy token has sent the files.
+    #[must_use]
+    pub fn is_upload(&self) -> bool {
+        self.upload > 0
+    }
+
     /// Returns the outcome in a word or two.
     #[must_use]
     pub fn label(&self) -> &'static str {
@@ -182,6 +237,7 @@ impl SourceRun {
         let name = format!("{:.8} {}", self.commit, self.tag);
         match (name.trim_end(), self.author.as_str()) {
             (name, "") => name.to_owned(),
+            (name, author) if self.subject.is_empty() => format!("{name} (by {author})"),
             (name, author) => format!("{name} ({}, by {author})", self.subject),
         }
     }
@@ -194,7 +250,7 @@ pub enum RunCause {
     /// The commit is new.
     #[default]
     Commit,
-    /// A user has run `stack link` or `stack sync`.
+    /// A user has run `stack link` or `stack sync`, or sent an upload.
     User,
     /// Newer images are due.
     Schedule,

@@ -5,7 +5,7 @@ pub mod history;
 mod labelled;
 mod link;
 mod rollback;
-mod source;
+pub mod source;
 
 use super::folder::StackArg;
 use super::rows::{StackRow, convert_rows};

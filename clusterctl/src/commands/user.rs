@@ -5,8 +5,10 @@ use super::rows::convert_rows;
 use crate::client::Client;
 use crate::output::{self, FormatArg};
 use crate::passphrase::prompt;
+use crate::screen::remark;
 use crate::time::ago;
 use anyhow::{Context, Result, bail};
+use api::message;
 use api::model::{AccountRole, ClusterId, Feature, Timestamp};
 use api::proto::{
     self, AddUserRequest, Confidential, GetStatusRequest, ListStacksRequest, ListUsersRequest,
@@ -20,7 +22,7 @@ use zeroize::Zeroizing;
 /// Maximum number of bytes that `--password-stdin` reads. The managers refuse passwords of this length.
 const INPUT_MAX: u64 = 4096;
 
-/// Manage the users of the dashboard
+/// Manage the users of the dashboard, and deploy tokens
 #[derive(Debug, clap::Args)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Args {
@@ -30,11 +32,12 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Add a user who can log in to the published dashboard
+    /// Add a user who can log in to the published dashboard, or a deploy token for a pipeline
     #[command(after_help = "\
 Examples:
   clusterctl user add ann --role admin
   clusterctl user add bob --role operator --stack shop --stack blog
+  clusterctl user add ci --role deployer --stack shop --token
   clusterctl user add wall --role viewer --password-stdin < password.txt")]
     Add(Add),
     /// List users
@@ -46,15 +49,16 @@ Examples:
   clusterctl user ls --format json"
     )]
     Ls(Ls),
-    /// Change the role, the stacks, the password or the second factor of a user
+    /// Change the role, the stacks, the password, the second factor or the token of a user
     #[command(after_help = "\
 Examples:
   clusterctl user update bob --role viewer
   clusterctl user update bob --all-stacks
   clusterctl user update bob --password
+  clusterctl user update ci --token
   clusterctl user update ann --totp      # also after a lost phone")]
     Update(Update),
-    /// Remove users, and end their sessions
+    /// Remove users, and end their sessions and tokens
     #[command(
         visible_alias = "remove",
         after_help = "\
@@ -76,12 +80,15 @@ struct Add {
     /// Rights of the user
     #[arg(long, value_enum, value_name = "ROLE")]
     role: Role,
-    /// Limit a viewer or an operator to a stack; can be repeated
+    /// Limit a viewer or an operator to a stack; can be repeated. A deployer has exactly one
     #[arg(long, value_name = "STACK")]
     stack: Vec<String>,
     /// Read the password from standard input, and don't prompt for it
     #[arg(long)]
     password_stdin: bool,
+    /// Print a token for a deployer, which has no password. It is shown only once, and lasts a year
+    #[arg(long, conflicts_with = "password_stdin")]
+    token: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -110,6 +117,9 @@ struct Update {
     /// Let the password suffice again, and end the user's sessions
     #[arg(long, conflicts_with = "totp")]
     no_totp: bool,
+    /// Print a new token for a deployer; the old one stops working at once
+    #[arg(long)]
+    token: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -129,6 +139,8 @@ enum Role {
     Operator,
     /// Has all rights
     Admin,
+    /// Deploys one stack with a token, rolls it back, and runs commands in it
+    Deployer,
 }
 
 impl Role {
@@ -137,6 +149,7 @@ impl Role {
             Self::Viewer => proto::AccountRole::Viewer,
             Self::Operator => proto::AccountRole::Operator,
             Self::Admin => proto::AccountRole::Admin,
+            Self::Deployer => proto::AccountRole::Deployer,
         })
     }
 }
@@ -151,6 +164,9 @@ struct UserRow {
     sessions: u32,
     totp: bool,
     created_at: Timestamp,
+    /// Absent unless the user is a deployer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token_expires_at: Option<Timestamp>,
 }
 
 impl TryFrom<proto::UserRow> for UserRow {
@@ -163,6 +179,7 @@ impl TryFrom<proto::UserRow> for UserRow {
             sessions: row.sessions,
             totp: row.has_totp,
             created_at: Timestamp(row.created_at),
+            token_expires_at: row.token_expires_at.map(Timestamp),
         })
     }
 }
@@ -177,11 +194,24 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 async fn add(client: &Client, args: Add) -> Result<()> {
+    let password = match (args.role, args.token) {
+        (Role::Deployer, true) => {
+            super::level::require(client, Feature::DEPLOY_TOKENS).await?;
+            None
+        }
+        (Role::Deployer, false) => {
+            bail!("a deployer has a token in place of a password; add --token")
+        }
+        (_, true) => {
+            bail!("only a deployer has a token; use --role deployer, or leave out --token")
+        }
+        (_, false) => Some(password(args.password_stdin)?),
+    };
     let request = AddUserRequest {
         name: args.name,
         role: args.role.number(),
         stacks: args.stack,
-        password: Some(password(args.password_stdin)?),
+        password,
     };
     let user = client.control().add_user(request).await.map_err(explain)?;
     report(client, user.into_inner()).await
@@ -194,16 +224,21 @@ async fn update(client: &Client, args: Update) -> Result<()> {
         && args.stack.is_empty()
         && !args.all_stacks
         && !has_password
+        && !args.token
         && totp.is_none()
     {
         bail!(
-            "nothing to change: give --role, --stack, --all-stacks, --password, --totp or --no-totp"
+            "nothing to change: give --role, --stack, --all-stacks, --password, --token, --totp or --no-totp"
         );
     }
     if totp.is_some() {
         super::level::require(client, Feature::SECOND_FACTOR).await?;
     }
+    if args.token {
+        super::level::require(client, Feature::DEPLOY_TOKENS).await?;
+    }
     let request = UpdateUserRequest {
+        renews_token: args.token,
         name: args.name,
         role: args.role.map(Role::number),
         stacks: args.stack,
@@ -223,6 +258,9 @@ async fn update(client: &Client, args: Update) -> Result<()> {
 
 /// Prints the name of a changed user, and a note for each of its stacks that doesn't exist.
 async fn report(client: &Client, user: proto::UserRow) -> Result<()> {
+    if let Some(token) = &user.token {
+        return report_token(client, &user, &token.text).await;
+    }
     if !user.stacks.is_empty()
         && let Ok(reply) = client.control().list_stacks(ListStacksRequest {}).await
     {
@@ -248,6 +286,38 @@ async fn report(client: &Client, user: proto::UserRow) -> Result<()> {
     output::line(totp_url(&name, cluster, &key))
 }
 
+/// Prints a new token alone on standard output, and its use on standard error.
+async fn report_token(client: &Client, user: &proto::UserRow, token: &str) -> Result<()> {
+    output::line(token)?;
+    let stack = user.stacks.concat();
+    remark(format!(
+        "The token of {} is not shown again. It expires on {}.",
+        user.name,
+        date(user.token_expires_at.unwrap_or_default())
+    ));
+    // The token exists, so a failure here must not fail the command.
+    let Ok(mut sources) = super::stack::source::fetch(client, &stack).await else {
+        return Ok(());
+    };
+    let source = sources.pop().filter(|row| row.source.settings.uploads);
+    match source.map(|row| row.upload_url) {
+        None => remark(
+            message!("Stack {stack} takes no uploads yet."; "To allow them: {command}" => stack_link_uploads(&stack)),
+        ),
+        Some(None) => remark(
+            message!("There is no URL for it yet."; "Publish the dashboard: {command}" => set_dashboard()),
+        ),
+        Some(Some(url)) => remark(format!(
+            "Deploy with it:\n  git archive HEAD | curl --fail-with-body -H \"Authorization: Bearer $TOKEN\" --data-binary @- {url}"
+        )),
+    }
+    Ok(())
+}
+
+fn date(at_ms: i64) -> String {
+    format!("{:.10}", api::text::format_timestamp(at_ms))
+}
+
 /// Returns the URL for an authenticator app. It names the cluster, because some apps replace an entry that has the same label.
 fn totp_url(user: &str, cluster: ClusterId, key: &str) -> String {
     format!("otpauth://totp/clusterd:{user}@{cluster:.12}?secret={key}&issuer=clusterd")
@@ -259,7 +329,15 @@ async fn ls(client: &Client, args: Ls) -> Result<()> {
     if args.quiet {
         return rows.iter().try_for_each(|row| output::line(&row.name));
     }
-    let header = ["NAME", "ROLE", "STACKS", "SESSIONS", "CREATED", "TOTP"];
+    let header = [
+        "NAME",
+        "ROLE",
+        "STACKS",
+        "SESSIONS",
+        "CREATED",
+        "TOTP",
+        "TOKEN EXPIRES",
+    ];
     let now = jiff::Timestamp::now();
     output::list(args.format.format, &rows, &header, |row| {
         vec![
@@ -272,6 +350,9 @@ async fn ls(client: &Client, args: Ls) -> Result<()> {
             row.sessions.to_string(),
             ago(row.created_at.0, now),
             if row.totp { "yes" } else { "no" }.to_owned(),
+            row.token_expires_at
+                .map(|end| date(end.0))
+                .unwrap_or_default(),
         ]
     })
 }

@@ -1,7 +1,7 @@
 //! The dashboard: pages and actions for a browser, as a client of the control API with the user's principal.
 //!
 //! ```text
-//! server ─ guard ─ router ─┬─ login, hook
+//! server ─ guard ─ router ─┬─ login, hook, pipeline
 //!                          ├─ pages ─ view
 //!                          ├─ live ─ pages, logs        each through a `Session`, which signs the calls
 //!                          └─ actions
@@ -20,6 +20,7 @@ mod live;
 mod login;
 mod logs;
 mod pages;
+mod pipeline;
 mod response;
 mod router;
 mod server;

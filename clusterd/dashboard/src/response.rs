@@ -50,7 +50,7 @@ pub(crate) fn with_body(status: StatusCode, content_type: &'static str, body: Bo
     response
 }
 
-fn whole(content: impl Into<Bytes>) -> Body {
+pub(crate) fn whole(content: impl Into<Bytes>) -> Body {
     Full::new(content.into()).boxed_unsync()
 }
 

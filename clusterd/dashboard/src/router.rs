@@ -8,34 +8,40 @@ use crate::response::{self, Response, code_of};
 use crate::server::Site;
 use crate::session::{Credential, Session, reason};
 use crate::view::{layout, parts};
-use crate::{hook, live, login};
+use crate::{hook, live, login, pipeline};
+use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
 pub(crate) async fn answer(site: Arc<Site>, request: Request<Incoming>) -> Response {
-    // A webhook has a secret in place of an origin and a login.
-    let is_hook =
-        request.method() == Method::POST && matches!(site.entrance, Entrance::Published(_));
-    let hooked = request
-        .uri()
-        .path()
-        .strip_prefix("/hooks/")
-        .filter(|_| is_hook)
-        .map(str::to_owned);
-    let mut response = match (
-        hooked,
-        site.entrance.refusal(request.method(), request.headers()),
-    ) {
-        (Some(stack), _) => hook::answer(&site.dashboard, &stack, request).await,
-        (None, Some(reason)) => response::text(StatusCode::FORBIDDEN, reason),
-        (None, None) => route(&site, request).await.unwrap_or_else(|status| {
-            response::html(code_of(&status), parts::error(reason(&status)))
-        }),
-    };
+    let mut response = admit(&site, request).await;
     guard::protect(response.headers_mut());
     response
+}
+
+async fn admit(site: &Site, request: Request<Incoming>) -> Response {
+    // Webhooks and pipelines have a secret in place of an origin and a login.
+    if matches!(site.entrance, Entrance::Published(_)) {
+        let path = request.uri().path().to_owned();
+        if let Some(stack) = path.strip_prefix("/hooks/")
+            && request.method() == Method::POST
+        {
+            return hook::answer(&site.dashboard, stack, request).await;
+        }
+        if let Some(rest) = path.strip_prefix("/stacks/")
+            && request.headers().contains_key(AUTHORIZATION)
+        {
+            return pipeline::answer(&site.dashboard, rest, request).await;
+        }
+    }
+    if let Some(reason) = site.entrance.refusal(request.method(), request.headers()) {
+        return response::text(StatusCode::FORBIDDEN, reason);
+    }
+    route(site, request)
+        .await
+        .unwrap_or_else(|status| response::html(code_of(&status), parts::error(reason(&status))))
 }
 
 /// Returns a page, or a part of one for the script. An error becomes such a part.

@@ -2,6 +2,7 @@
 
 use crate::actions::Backups;
 use crate::guard::Entrance;
+use crate::pipeline::OpenRequests;
 use crate::router;
 use futures_util::future::BoxFuture;
 use hyper::server::conn::http1;
@@ -31,6 +32,7 @@ pub struct Dashboard {
     /// Channel to clusterd's own socket.
     pub(crate) channel: Channel,
     pub(crate) backups: Backups,
+    pub(crate) pipeline_requests: OpenRequests,
     local_streams: Arc<Semaphore>,
 }
 
@@ -49,6 +51,7 @@ impl Dashboard {
         Self {
             channel,
             backups: Backups::default(),
+            pipeline_requests: OpenRequests::default(),
             local_streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         }
     }

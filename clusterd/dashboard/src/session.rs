@@ -41,7 +41,7 @@ impl Interceptor for Signer {
 }
 
 impl Dashboard {
-    fn client(&self, principal: Option<Principal>, is_stale: bool) -> Client {
+    pub(crate) fn client(&self, principal: Option<Principal>, is_stale: bool) -> Client {
         let signer = Signer {
             principal,
             is_stale,
@@ -120,6 +120,11 @@ impl Session {
         };
         let user = login.into_inner().user.unwrap_or_default();
         let role = AccountRole::try_from(user.role()).map_err(unreadable)?;
+        if role == AccountRole::Deployer {
+            return Err(Status::unauthenticated(
+                "a deploy token opens no pages; log in first",
+            ));
+        }
         Ok(Self {
             dashboard: dashboard.clone(),
             principal: Principal::of_account(&user.name, role, &user.stacks),

@@ -40,7 +40,7 @@ pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply),
         ops.push(Op::remove_record::<StackSource>(name));
         answer
             .removed
-            .push(format!("source {}", source.content.settings.url));
+            .push(format!("source {}", source.content.settings.origin()));
     }
     // No commit may have worked yet, and an expired copy has only its name.
     if !ops.is_empty() && !state.stacks().contains_key(name) {

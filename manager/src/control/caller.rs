@@ -7,7 +7,7 @@ use super::permission::Permission;
 use super::{Control, stack_view, worker_view};
 use crate::ReplyStream;
 use api::message;
-use api::model::Account;
+use api::model::{Account, AccountLogin, PasswordHash};
 use api::state::State;
 use futures_util::future::BoxFuture;
 use http::Uri;
@@ -56,6 +56,17 @@ impl Control {
         self.principal.sees(stack)
     }
 
+    /// Refuses a caller who is limited to other stacks, whether this one exists or not.
+    pub(super) fn require_stack(&self, stack: &str) -> Result<(), Refusal> {
+        if self.sees(Some(stack)) {
+            return Ok(());
+        }
+        Err(Refusal::not_found(format!(
+            "{} has no stack {stack:?}",
+            self.principal
+        )))
+    }
+
     /// Returns whether the caller is limited to some stacks.
     pub(crate) fn is_limited(&self) -> bool {
         self.principal.is_limited()
@@ -96,25 +107,48 @@ fn access_ended(name: &str) -> Refusal {
     }
 }
 
-/// Ends an account's stream when the account is removed, or its role, its stacks or its password change.
+/// Ends an account's stream when the account is removed, or its role, its stacks, its password or its token change.
 pub fn while_admitted<T: Send + 'static>(
     control: &Control,
     replies: ReplyStream<T>,
 ) -> ReplyStream<T> {
+    match permission(control) {
+        Some(permission) => permission.limit(replies),
+        None => replies,
+    }
+}
+
+/// Drops an account's work in the same cases.
+pub async fn unless_revoked<T>(
+    control: &Control,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let Some(permission) = permission(control) else {
+        return work.await;
+    };
+    tokio::select! {
+        biased;
+        refusal = permission.ended() => Err(refusal.into()),
+        result = work => result,
+    }
+}
+
+/// Watches the caller's account, if it has one.
+fn permission(control: &Control) -> Option<Permission> {
     let User::Account(name) = control.principal.user.clone() else {
-        return replies;
+        return None;
     };
     let admitted = control.principal.clone();
-    let password = |state: &State, name: &str| {
-        let stored = state.record::<Account>(name);
-        stored.map(|stored| stored.content.password.clone())
-    };
-    let first = control.local.handle.read(|state| password(state, &name));
-    let check = move |state: &State| match current(state, &name)? == admitted
-        && password(state, &name) == first
-    {
-        true => Ok(()),
-        false => Err(access_ended(&name)),
-    };
-    Permission::watch(control, check).limit(replies)
+    let first = control.local.handle.read(|state| credentials(state, &name));
+    Some(Permission::watch(control, move |state| {
+        if current(state, &name)? != admitted || credentials(state, &name) != first {
+            return Err(access_ended(&name));
+        }
+        Ok(())
+    }))
+}
+
+fn credentials(state: &State, name: &str) -> Option<(PasswordHash, Option<AccountLogin>)> {
+    let account = state.record::<Account>(name)?.content;
+    Some((account.password.clone(), account.token.clone()))
 }

@@ -45,7 +45,11 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
     let name: String = name.map(|c| c.to_ascii_lowercase()).collect();
     let client = attempts::client(&request.client);
     let find = |state: &State| Some(state.record::<Account>(&name)?.content.clone());
-    let account = control.read(find).await?;
+    // A deployer has no password.
+    let account = control
+        .read(find)
+        .await?
+        .filter(|account| account.token.is_none());
     let known = account.as_ref().map(|account| &account.known_clients);
     let attempt = Attempt {
         name: &name,

@@ -57,6 +57,7 @@ mod status;
 mod tasks;
 mod texts;
 mod tunnel;
+mod uploads;
 mod users;
 mod volumes;
 mod worker_view;
@@ -68,6 +69,7 @@ use api::state::{Op, State};
 use api::{message, warning};
 use planner::admit::{Caller, admit};
 use planner::refusal::Refusal;
+use planner::sources::upload_rate::UploadRate;
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
 use rpc::remarks::{self, InDoubt};
@@ -90,6 +92,7 @@ pub(crate) struct Control {
     images: Arc<images::ImageLookups>,
     logins: Arc<logins::Throttle>,
     one_offs: Arc<one_off::Calls>,
+    upload_rate: Arc<Mutex<UploadRate>>,
     /// Lines for the user, which the reply carries.
     remarks: Arc<Mutex<Vec<Message>>>,
     /// Treatment of a doubt about the right copy of a volume.
@@ -117,6 +120,7 @@ impl Control {
             images: Arc::default(),
             logins: Arc::default(),
             one_offs: Arc::default(),
+            upload_rate: Arc::default(),
             remarks: Arc::default(),
             in_doubt: InDoubt::Warn,
             commit_of: None,

@@ -14,6 +14,7 @@ use api::{message, warning};
 use planner::deploy::{Author, Rollback};
 use planner::findings::aftermath;
 use planner::refusal::Refusal;
+use planner::sources::{tokens, uploads};
 use planner::{deploy, lookup};
 use rpc::messages::refusal;
 use scheduler::releases::{is_retried, steps};
@@ -77,6 +78,12 @@ pub async fn list(
     Ok(reply.await??)
 }
 
+/// Returns false for a person who is limited to some stacks: the reason why a task gets no node may name a service of another.
+/// A pipeline needs the reason, and gets it without those names.
+fn gets_reasons(control: &Control) -> bool {
+    !control.is_limited() || control.principal.is_deployer()
+}
+
 fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> ReleaseRow {
     let release = stored.content;
     let images = release.services.iter().map(|spec| {
@@ -88,19 +95,18 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
             id: id.unwrap_or_default(),
         }
     });
-    // The reason for which a task gets no node may name a service of another stack.
-    let (reason, notes): (Message, Vec<Message>) = match control.is_limited() {
-        true => Default::default(),
-        false => (
-            release.reason.clone(),
+    let mut reason = Message::default();
+    let mut notes = Vec::new();
+    if gets_reasons(control) {
+        reason = release.reason.clone();
+        notes.extend(
             release
                 .data
                 .iter()
-                .filter_map(|it| data_note(release, it))
-                .chain(aftermath::warnings(release))
-                .collect(),
-        ),
-    };
+                .filter_map(|data| data_note(release, data)),
+        );
+        notes.extend(aftermath::warnings(release));
+    }
     let is_current = state
         .applied_releases(&release.stack)
         .next()
@@ -109,7 +115,7 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
     let mut suspects = Vec::new();
     if is_current {
         let has_problem = release.way_back.iter().any(|back| !back.problem.is_empty());
-        if !(has_problem && control.is_limited()) {
+        if !has_problem || gets_reasons(control) {
             aftermath = aftermath::lines(state, release);
         }
         for task in planner::release::suspects::tasks(state, release) {
@@ -282,6 +288,10 @@ pub async fn rollback(
         let (revival, revived) = revive(state)?;
         let state = &revived;
         let target = rollback.target(state)?;
+        if control.principal.is_deployer() {
+            uploads::open_source(state, rollback.stack)?;
+            tokens::admit_rollback(state, target, &with_options)?;
+        }
         planner::sources::admission::admit_release(
             state,
             rollback.stack,
@@ -320,13 +330,15 @@ pub async fn rollback(
         }
     };
     if !request.dry_run {
-        reply.data.clear();
+        for data in std::mem::take(&mut reply.data) {
+            reply.add_remarks(planner::restore::notes::new_archive(&revived, &data.volume));
+        }
         await_switch(control, request.level, &request.stack, reply.release).await?;
     }
     if !control.principal.sees_values() {
         reply.changes.clear();
     }
-    if control.is_limited() {
+    if !gets_reasons(control) {
         (reply.notes, reply.notes_marks) = Default::default();
     }
     Ok(reply)

@@ -5,7 +5,7 @@ use super::{
     cluster, container_addresses, disks, dns, doctor, events, exec, findings, history, images,
     logins, logs, networks, node_work, nodes, one_off, payloads, rebalance, redact, releases,
     repositories, restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks,
-    status, tasks, texts, tunnel, users, volumes, worker_view,
+    status, tasks, texts, tunnel, uploads, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::Streaming;
@@ -189,7 +189,8 @@ delegate! {
     unlink_stack(SourceName) -> Done = sources::unlink,
     sync_stack(SyncStackRequest) -> SourceRow = sources::sync,
     list_sources(SourceName) -> ListSourcesReply = sources::list => texts::hidden,
-    read_source_output(SourceOutputRequest) -> SourceOutput = sources::output,
+    read_source_output(SourceOutputRequest) -> SourceOutput = sources::output => texts::of_output,
+    upload_source(Streaming<DataChunk>) -> UploadSourceReply = uploads::upload,
     notify_source(NotifySourceRequest) -> SourceRow = sources::notify,
     get_history(HistoryRequest) -> History = history::get,
     get_route_stats(RouteStatsRequest) -> RouteStats = history::route_stats,

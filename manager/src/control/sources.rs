@@ -1,4 +1,4 @@
-//! Links stacks to Git repositories, and shows their runs. Of a source's secrets, replies contain only that of its webhook.
+//! Links stacks to Git repositories or to uploads, and shows their runs. Of a source's secrets, replies contain only that of its webhook.
 
 use super::{Change, Control};
 use crate::leader::address;
@@ -78,16 +78,16 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     let given = SourceSettings::try_from(request.settings.clone().unwrap_or_default())
         .map_err(Refusal::from)?;
     let settings = settings::checked(given).map_err(invalid)?;
-    let remote = Remote::of(&settings.url).map_err(invalid)?;
+    let remote = Remote::of(&settings.url).ok();
     let mut new = control
         .read(|state| find(state, stack).cloned().unwrap_or_default())
         .await?;
     // A token is for one server, and a host key of one.
-    if Remote::of(&new.settings.url) != Ok(remote) {
+    if Remote::of(&new.settings.url).ok() != remote {
         (new.secrets.credential, new.public_key, new.known_hosts) = Default::default();
     }
     if request.renews_key {
-        if !matches!(remote, Remote::Ssh { .. }) {
+        if !matches!(remote, Some(Remote::Ssh { .. })) {
             return Err(invalid(
                 "only a source with SSH has a deploy key; give a new token with --token-file"
                     .into(),
@@ -103,7 +103,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
         logins,
     } = &mut new.secrets;
     match (&request.token, remote) {
-        (Some(token), Remote::Https(_)) => {
+        (Some(token), Some(Remote::Https(_))) => {
             let user = if token.text.is_empty() || token.text.contains(':') {
                 ""
             } else {
@@ -153,7 +153,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             rand::random::<u32>()
         );
     }
-    if let Remote::Ssh { host, port } = remote {
+    if let Some(Remote::Ssh { host, port }) = remote {
         if new.known_hosts.is_empty() || !request.host_keys.is_empty() {
             let keys = git::host_keys(host, port, &request.host_keys)
                 .await
@@ -184,6 +184,15 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
         if Feature::GIT_TAGS.is_missing_at(state.level()) && !settings.tag.is_empty() {
             return Err(Refusal::first(format!("--tag: {OLD_MANAGER}")));
         }
+        if Feature::DEPLOY_TOKENS.is_missing_at(state.level()) && settings.uploads {
+            return Err(Refusal::first(format!("--uploads: {OLD_MANAGER}")));
+        }
+        if let Some(old) = old.filter(|old| old.settings.uploads != settings.uploads) {
+            return Err(Refusal::first(message!(
+                "stack {stack} is linked to {}, and can't take both Git and uploads", old.settings.origin();
+                "first remove that link and its stored variables with {command}" => stack_unlink(&stack)
+            )));
+        }
         if old.is_none() && state.records::<StackSource>().count() >= SOURCES_MAX {
             return Err(Refusal::exhausted(format!(
                 "{SOURCES_MAX} stacks have a source, which is the limit"
@@ -212,7 +221,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             control,
             state,
             stack,
-            if only_renews {
+            if only_renews || plan::lacks_upload(&source) {
                 source
             } else {
                 forced(source, "`stack link`")
@@ -276,6 +285,12 @@ pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<Source
                     "run {command} first" => stack_resume(&stack)
                 )));
             }
+            None if plan::lacks_upload(&source) => {
+                return Err(Refusal::first(message!(
+                    "stack {stack} has no upload to deploy again";
+                    "send one with a deploy token"
+                )));
+            }
             None => forced(source, "`stack sync`"),
         };
         Ok(put(control, state, stack, source))
@@ -310,21 +325,29 @@ fn row(control: &Control, state: &State, stack: &str, source: &StackSource) -> S
             .collect(),
         ..source.clone()
     };
-    if !control.principal.sees_values() {
+    if !control.principal.sees_values() && !control.principal.is_deployer() {
         shown.runs.iter_mut().for_each(|run| run.reason.clear());
     }
     let dashboard = state.route_settings().dashboard.as_ref();
-    SourceRow {
+    let mut row = SourceRow {
         stack: stack.into(),
         source: Some((&shown).into()),
-        hook_url: dashboard
+        ..SourceRow::default()
+    };
+    if source.settings.uploads {
+        row.upload_url = dashboard
+            .map(|route| format!("{}/stacks/{stack}/deploy", route.url()))
+            .unwrap_or_default();
+    } else {
+        row.hook_url = dashboard
             .map(|route| format!("{}/hooks/{stack}", route.url()))
-            .unwrap_or_default(),
-        hook_secret: control
+            .unwrap_or_default();
+        row.hook_secret = control
             .principal
             .may_call("LinkStack")
-            .then(|| (&source.secrets.hook).into()),
+            .then(|| (&source.secrets.hook).into());
     }
+    row
 }
 
 /// Asks the manager that has run the deploy.
@@ -337,6 +360,7 @@ pub async fn output(
         run: number,
         offset,
     } = &request;
+    control.require_stack(stack)?;
     let holder = |state: &State| {
         let run = find(state, stack)?
             .runs

@@ -2,7 +2,7 @@
 
 use super::deploy_images::Resolved;
 use super::{Change, Control, actor, clones, releases, sources};
-use api::model::{LEVEL_0_4, LEVEL_0_5, RemovedStack, StackSource, StackSpec};
+use api::model::{LEVEL_0_4, LEVEL_0_5, RemovedStack, SourceRun, StackSource, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -13,6 +13,7 @@ use planner::deploy;
 use planner::refusal::Refusal;
 use planner::sources::handover;
 use planner::stacks::{check_client_level, removal};
+use rpc::auth::{User, Via};
 use rpc::{blocking, now};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -119,7 +120,13 @@ async fn apply(
             .map(Some),
     };
     // Before any image is looked up.
-    control.read_own(run)?;
+    let admitted = control.read_own(run)?;
+    // The leader's own client sends an upload's stack. The history and the events name the token instead.
+    let mut principal = control.principal.clone();
+    if let Some(upload) = admitted.filter(SourceRun::is_upload) {
+        principal.user = User::Account(upload.author);
+        principal.via = Via::Token;
+    }
     check_ports(control, spec).await?;
     let images = match request.source_run {
         0 => Resolved::new(control, spec, &request.pull, &[]).await,
@@ -135,6 +142,7 @@ async fn apply(
     });
     let reply = Control {
         commit_of,
+        principal: principal.clone(),
         ..control.clone()
     }
     .change_stack(&spec.name, |state, at| {
@@ -142,14 +150,18 @@ async fn apply(
         let pinned = images.pinned(state);
         let mut author = deploy::Author {
             commit: String::new(),
-            user: actor::text(state, &control.principal).unwrap_or_default(),
+            user: actor::text(state, &principal).unwrap_or_default(),
             message: request.message.clone(),
             notices: request.notices.clone(),
             site: Some(site.clone()),
         };
         if let Some(run) = run(state)? {
-            author.user = format!("{} (Git)", run.author);
-            author.message = format!("{:.8} {}", run.commit, run.subject);
+            if !run.is_upload() {
+                author.user = format!("{} (Git)", run.author);
+            }
+            author.message = format!("{:.8} {}", run.commit, run.subject)
+                .trim_end()
+                .to_owned();
             author.commit = run.commit;
         }
         let plan = || deploy::plan(state, &pinned, &author, at, rand::random);

@@ -1,6 +1,6 @@
 //! Takes hidden values and the names of other stacks out of the reasons, errors and findings that a limited user gets.
 
-use super::{Control, redact};
+use super::{Control, redact, stack_view};
 use crate::ReplyStream;
 use api::model::{HIDDEN, Message, MountSource};
 use api::proto::*;
@@ -23,7 +23,14 @@ struct Secrets(Vec<String>);
 
 impl Secrets {
     fn of(state: &State, user: &Principal) -> Self {
-        let (mut hidden, mut shown) = (BTreeSet::from_iter(redact::values(state)), BTreeSet::new());
+        // A deployer chooses the output of its builds. Hiding another stack's value there would confirm a guess.
+        let values = if user.is_deployer() {
+            redact::values(&stack_view::view(state, &user.stacks))
+        } else {
+            redact::values(state)
+        };
+        let mut hidden = BTreeSet::from_iter(values);
+        let mut shown = BTreeSet::new();
         let mut add = |stack: Option<&str>, name: &str| {
             let names = if user.sees(stack) {
                 &mut shown
@@ -44,8 +51,11 @@ impl Secrets {
                 .iter()
                 .filter_map(|it| Some(&state.networks().get(&it.network)?.spec.name));
             let hosts = spec.routes.iter().map(|it| &it.host);
-            for name in [&spec.name, &container.image]
-                .into_iter()
+            // The output of a deploy names only its own images, which other stacks may use too.
+            if !user.is_deployer() {
+                add(spec.stack.as_deref(), &container.image);
+            }
+            for name in std::iter::once(&spec.name)
                 .chain(volumes)
                 .chain(networks)
                 .chain(hosts)
@@ -149,7 +159,7 @@ texts! {
     Findings: it => [it.findings];
 
     ListReleasesReply: it => [it.releases];
-    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.notes] + [it.reason_marks, it.notes_marks];
+    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.notes, it.aftermath] + [it.reason_marks, it.notes_marks, it.aftermath_marks];
     DeployStackReply: it => [it.notes] + [it.notes_marks];
     ListServicesReply: it => [it.services];
     ServiceRow: it => [it.service, it.progress];
@@ -234,6 +244,22 @@ pub(super) fn of_error(control: &Control, status: Status) -> Status {
             Status::with_metadata(status.code(), text, metadata)
         }
     }
+}
+
+/// Does the same for the output of a deploy.
+pub(super) fn of_output(control: &Control, output: SourceOutput) -> SourceOutput {
+    if control.principal.sees_values() {
+        return output;
+    }
+    let secrets = secrets(control);
+    let mut shown = String::new();
+    // Each replacement moves the rest of its text, so a long output is taken line by line.
+    for line in String::from_utf8_lossy(&output.data).split_inclusive('\n') {
+        let mut line = line.to_owned();
+        secrets.hide(&mut line);
+        shown += &line;
+    }
+    SourceOutput { data: shown.into() }
 }
 
 /// Does the same for events.

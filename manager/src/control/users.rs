@@ -1,6 +1,6 @@
-//! Users of the dashboard: add, update, list, remove.
+//! Users of the dashboard and of deploy tokens: add, update, list, remove.
 
-use super::logins::totp;
+use super::logins::{sessions, totp};
 use super::{Change, Control};
 use api::model::{Account, AccountRole, Feature, LEVEL_0_2, PasswordHash, Timestamp};
 use api::proto::{
@@ -10,6 +10,7 @@ use api::proto::{
 use api::state::{Op, State, Stored};
 use api::{convert, message};
 use planner::refusal::{OLD_MANAGER, Refusal};
+use planner::sources::uploads;
 use planner::{lookup, validate};
 use rpc::now;
 use tonic::Status;
@@ -23,13 +24,18 @@ const STACKS_MAX: usize = 32;
 pub const NAME_MAX: usize = 64;
 /// Shortest and longest password, characters.
 const PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 8..=256;
+const NO_LOGIN: &str = "a deployer has no password and no second factor; use --token";
 
 pub async fn add(control: &Control, request: AddUserRequest) -> Result<UserRow, Status> {
     let name = &request.name;
     check_name(name)?;
     let role = role(request.role)?;
     let stacks = stacks(role, &request.stacks)?;
-    let password = hash(control, request.password.unwrap_or_default()).await?;
+    let password = match (role, request.password) {
+        (AccountRole::Deployer, Some(_)) => return Err(Refusal::invalid(NO_LOGIN).into()),
+        (AccountRole::Deployer, None) => PasswordHash::default(),
+        (_, password) => hash(control, password.unwrap_or_default()).await?,
+    };
     let account = Account {
         role,
         stacks,
@@ -39,9 +45,17 @@ pub async fn add(control: &Control, request: AddUserRequest) -> Result<UserRow, 
     control
         .change(|state, at| {
             check_room(state, name)?;
+            let mut account = account.clone();
+            let mut token = None;
+            if role == AccountRole::Deployer {
+                token = Some(new_token(state, name, &mut account, at)?);
+            }
             Ok(Change {
-                ops: vec![state.put_record(name, account.clone())],
-                answer: row(name, &account, at, at),
+                answer: UserRow {
+                    token,
+                    ..row(name, &account, at, at)
+                },
+                ops: vec![state.put_record(name, account)],
             })
         })
         .await
@@ -63,7 +77,12 @@ pub async fn update(control: &Control, mut request: UpdateUserRequest) -> Result
                 (new.totp_key, new.totp_step) = (has_key.then(totp::new_key), 0);
                 new.logins.clear();
             }
+            let mut token = None;
+            if request.renews_token {
+                token = Some(new_token(state, old.name, &mut new, at)?);
+            }
             let answer = UserRow {
+                token,
                 totp_key: new
                     .totp_key
                     .as_ref()
@@ -71,10 +90,11 @@ pub async fn update(control: &Control, mut request: UpdateUserRequest) -> Result
                     .map(Into::into),
                 ..row(old.name, &new, old.meta.created_at, at)
             };
-            let ops = match new == *old.content {
-                true => Vec::new(),
-                false => vec![state.put_record(old.name, new)],
-            };
+            let mut ops = Vec::new();
+            if new != *old.content {
+                ops = uploads::withdraw(state, old.name);
+                ops.push(state.put_record(old.name, new));
+            }
             Ok(Change { ops, answer })
         })
         .await
@@ -95,8 +115,10 @@ pub async fn remove(control: &Control, request: RemoveUserRequest) -> Result<Don
     control
         .change(|state, _| {
             let user = find(state, &request.name)?;
+            let mut ops = uploads::withdraw(state, user.name);
+            ops.push(Op::remove_record::<Account>(user.name));
             Ok(Change {
-                ops: vec![Op::remove_record::<Account>(user.name)],
+                ops,
                 answer: Done {},
             })
         })
@@ -108,7 +130,7 @@ pub fn row(name: &str, account: &Account, created_at: Timestamp, now: Timestamp)
     let open = account
         .logins
         .iter()
-        .filter(|login| super::logins::sessions::is_open(login, now));
+        .filter(|login| sessions::is_open(login, now));
     UserRow {
         name: name.to_owned(),
         role: proto::AccountRole::from(account.role).into(),
@@ -117,7 +139,29 @@ pub fn row(name: &str, account: &Account, created_at: Timestamp, now: Timestamp)
         sessions: u32::try_from(open.count()).unwrap_or(u32::MAX),
         has_totp: account.totp_key.is_some(),
         totp_key: None,
+        token: None,
+        token_expires_at: account.token.as_ref().map(|token| token.expires_at.0),
     }
+}
+
+/// Replaces the token of a deployer, and returns its text.
+fn new_token(
+    state: &State,
+    name: &str,
+    account: &mut Account,
+    now: Timestamp,
+) -> Result<proto::Confidential, Refusal> {
+    if Feature::DEPLOY_TOKENS.is_missing_at(state.level()) {
+        return Err(Refusal::first(format!("--token: {OLD_MANAGER}")));
+    }
+    if account.role != AccountRole::Deployer {
+        return Err(Refusal::invalid(message!(
+            "user {name} is no deployer, and only those have tokens";
+            "add one with {command}" => user_add_deployer("STACK")
+        )));
+    }
+    let text = sessions::issue(account, name, now).text().to_owned();
+    Ok(proto::Confidential { text })
 }
 
 fn find<'a>(state: &'a State, name: &str) -> Result<Stored<'a, Account>, Refusal> {
@@ -137,6 +181,15 @@ fn updated(
 ) -> Result<Account, Refusal> {
     let mut new = old.clone();
     new.role = request.role.map_or(Ok(old.role), role)?;
+    let is_deployer = old.role == AccountRole::Deployer;
+    if is_deployer != (new.role == AccountRole::Deployer) {
+        return Err(Refusal::invalid(
+            "a role can't change to or from deployer; add another user",
+        ));
+    }
+    if is_deployer && (password.is_some() || request.totp.is_some()) {
+        return Err(Refusal::invalid(NO_LOGIN));
+    }
     if request.all_stacks || !request.stacks.is_empty() || new.role == AccountRole::Admin {
         new.stacks = stacks(new.role, &request.stacks)?;
     }
@@ -177,6 +230,11 @@ fn stacks(role: AccountRole, names: &[String]) -> Result<Vec<String>, Refusal> {
     let mut stacks = names.to_vec();
     stacks.sort();
     stacks.dedup();
+    if role == AccountRole::Deployer && stacks.len() != 1 {
+        return Err(Refusal::invalid(
+            "a deployer has exactly one stack; give --stack once, and add a user for each further stack",
+        ));
+    }
     if stacks.len() > STACKS_MAX {
         return Err(Refusal::invalid(format!(
             "a user can be limited to at most {STACKS_MAX} stacks; leave out --stack to allow all"

@@ -3,8 +3,8 @@
 use super::describe::existence;
 use super::settings;
 use api::model::{
-    Account, AccountRole, Alert, Certificate, CloneStep, DnsZone, Record, RecordContent, RecordKey,
-    RecordKind, Release, RouteSettings, StackClone, StackSource, Timestamp,
+    Account, Alert, Certificate, CloneStep, DnsZone, Record, RecordContent, RecordKey, RecordKind,
+    Release, RouteSettings, StackClone, StackSource, Timestamp,
 };
 use api::proto::ClusterEvent;
 
@@ -108,7 +108,11 @@ fn source(old: Option<&StackSource>, new: Option<&StackSource>) -> Option<Change
             } else {
                 run.result.as_str()
             },
-            format!("commit {}", run.title()),
+            format!("{} {}", new.settings.noun(), run.title()),
+        )),
+        None if old.upload != new.upload => Some((
+            "uploaded",
+            format!("upload {:.8}", new.upload.as_ref()?.digest),
         )),
         None if old.is_paused != new.is_paused => Some((
             if new.is_paused { "paused" } else { "resumed" },
@@ -123,12 +127,7 @@ fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
     let Some(new) = new else {
         return Some(("removed", String::new()));
     };
-    let mut message = match new.role {
-        AccountRole::Viewer => "viewer",
-        AccountRole::Operator => "operator",
-        AccountRole::Admin => "admin",
-    }
-    .to_owned();
+    let mut message = new.role.as_str().to_owned();
     if !new.stacks.is_empty() {
         message += &format!(" of {}", new.stacks.join(", "));
     }
@@ -138,6 +137,7 @@ fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
             Some(_) => ("updated", message + ", with a new second factor"),
             None => ("updated", message + ", without a second factor"),
         }),
+        Some(old) if old.token != new.token => Some(("updated", message + ", with a new token")),
         Some(old) if old.password != new.password => {
             Some(("updated", message + ", with a new password"))
         }
@@ -200,7 +200,7 @@ mod tests {
         let created = put(state, "ann", account.clone());
         assert_eq!(created, ["user created ann viewer"]);
         assert_eq!(put(state, "ann", account.clone()), [""; 0]);
-        (account.role, account.stacks) = (AccountRole::Operator, vec!["shop".into()]);
+        (account.role, account.stacks) = (api::model::AccountRole::Operator, vec!["shop".into()]);
         let updated = put(state, "ann", account);
         assert_eq!(updated, ["user updated ann operator of shop"]);
 

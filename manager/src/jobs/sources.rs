@@ -7,7 +7,7 @@ use super::Work;
 use crate::leader::Leader;
 use crate::sources::git::Git;
 use crate::sources::output::{self, Run};
-use crate::sources::program;
+use crate::sources::{program, upload};
 use api::message;
 use api::model::{
     Command, Message, RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource,
@@ -18,6 +18,7 @@ use api::state::{Event, State};
 use planner::jobs::agenda::History;
 use planner::jobs::failure::{Cause, Failure, Outcome};
 use planner::jobs::{Due, Next, Rules};
+use planner::sources::tree::Tree;
 use planner::sources::{handover, limits, plan, results};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -61,10 +62,11 @@ pub(crate) struct Poll {
 
 impl Rules for Poll {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let mut idle =
-            Vec::from_iter(state.records::<StackSource>().filter(|it| {
-                !it.content.is_paused && !plan::awaits_tasks(state, it.name, it.content)
-            }));
+        let mut idle = Vec::from_iter(state.records::<StackSource>().filter(|it| {
+            !it.content.is_paused
+                && !plan::lacks_upload(it.content)
+                && !plan::awaits_tasks(state, it.name, it.content)
+        }));
         idle.sort_by_key(|it| it.content.requested == it.content.answered);
         Due::new(idle.iter().map(|it| Self {
             stack: it.name.into(),
@@ -96,7 +98,10 @@ impl Work for Poll {
     async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
         let source = source(&state, &self.stack)?.clone();
         drop(state);
-        let head = async { Git::new(&self.stack, &source)?.head().await }.await;
+        let head = match &source.upload {
+            Some(upload) => Ok(plan::Head::of_upload(upload)),
+            None => async { Git::new(&self.stack, &source)?.head().await }.await,
+        };
         let note = |state: &State, stored: &mut StackSource, now| {
             if stored.requested == self.requested {
                 plan::polled(state, &self.stack, stored, self.requested, &head, now);
@@ -163,49 +168,24 @@ impl Work for Deploy {
                     .await;
             }
         };
-        let (source, me) = (source(&state, stack)?, leader.local.id);
-        let git = Git::new(stack, source).map_err(|text| Failure::new(Cause::Other, text))?;
+        let source = source(&state, stack)?;
         let mut run = source.running().ok_or_else(Failure::outdated)?.clone();
         if let Some(release) = results::release(&state, stack, &run).map(|it| it.number) {
             return self.follow(leader, &run, release, &files).await;
         }
-        let commit = match git.fetch(&files.checkout, &run).await {
-            Ok(commit) => commit,
-            Err(text) if history.attempts + 1 < FETCHES_MAX => {
-                return Err(Failure::new(Cause::Other, text));
-            }
-            Err(text) => return self.fail(leader, &text).await,
+        run.manager = Some(leader.local.id);
+        run.builder = Some(plan::builder(&state, source, leader.local.id, false));
+        let checkout = if run.is_upload() {
+            self.unpack(leader, &state, &run, &files, history.attempts)
+                .await?
+        } else {
+            self.fetch(leader, source, &mut run, &files, history.attempts)
+                .await?
         };
-        (run.commit, run.author, run.subject) = (commit.id, commit.author, commit.subject);
-        (run.manager, run.builder) = (Some(me), Some(plan::builder(&state, source, me, false)));
-        files.write(format!("Commit {}\n", run.title()).as_bytes());
-        self.update(leader, |_, stored| stored.clone_from(&run))
-            .await?;
-        let tree = match git.tree(&files.checkout, &run.commit).await {
-            Ok(tree) => tree,
-            Err(text) => return self.fail(leader, &text).await,
+        let Some(Checkout { tree, missing }) = checkout else {
+            return Ok(());
         };
-        if let Some(before) = plan::unchanged(source, &run, &tree) {
-            files.write(
-                format!("It changes no file that stack {stack} uses, so nothing was deployed.\n")
-                    .as_bytes(),
-            );
-            (run.result, run.release, run.is_unchanged) = (before.result, before.release, true);
-            (run.reason, run.inputs, run.digest) = (
-                before.reason.clone(),
-                before.inputs.clone(),
-                before.digest.clone(),
-            );
-            return self
-                .update(leader, |_, stored| stored.clone_from(&run))
-                .await;
-        }
-        // On a full disk, the checkout fails too.
-        let _ = rpc::blocking(|| std::fs::write(&files.tree, tree.as_str()));
-        let (result, facts) = match git.check_out(&files.checkout, &run.commit, &tree).await {
-            Ok(missing) => deploy(leader, &state, stack, source, &run, &files, missing).await,
-            Err(text) => (Err(text.to_string()), CheckoutResult::default()),
-        };
+        let (result, facts) = deploy(leader, &state, stack, source, &run, &files, missing).await;
         let result = result.map_err(|it| plan::with_login_cure(&it, stack, source));
         if let Err(reason) = &result {
             if facts.is_passing && history.attempts + 1 < ATTEMPTS_MAX {
@@ -228,10 +208,10 @@ impl Work for Deploy {
         if leader.stop.is_cancelled() {
             return Err(Failure::outdated());
         }
-        let (result, digest) = (
-            result.map_err(|it| plan::without_values(it, source)),
-            tree.digest(&facts.inputs),
-        );
+        let result = result.map_err(|reason| plan::without_values(reason, source));
+        let digest = tree
+            .map(|tree| tree.digest(&facts.inputs))
+            .unwrap_or_default();
         let end = |state: &State, run: &mut SourceRun| {
             end(run, &result);
             // A deploy that changes nothing belongs to the newest release. That one's success hides no failure of the deploy.
@@ -258,7 +238,116 @@ fn end(run: &mut SourceRun, result: &Result<(), String>) {
     };
 }
 
+/// Facts about the files that a run has written to its folder.
+struct Checkout {
+    /// Absent for an upload, which is deployed whichever of its files have changed.
+    tree: Option<Tree>,
+    /// Reasons why submodules and files of Git LFS are missing, by their paths.
+    missing: BTreeMap<String, String>,
+}
+
+/// Returns the first line of a run's output.
+fn heading(run: &SourceRun) -> String {
+    let noun = if run.is_upload() { "Upload" } else { "Commit" };
+    format!("{noun} {}\n", run.title())
+}
+
 impl Deploy {
+    /// Writes the files of a commit from Git. Returns `None` if the run has ended instead.
+    async fn fetch(
+        &self,
+        leader: &Leader,
+        source: &StackSource,
+        run: &mut SourceRun,
+        files: &Run,
+        attempts: u32,
+    ) -> Result<Option<Checkout>, Failure> {
+        let stack = &self.0;
+        let git = Git::new(stack, source).map_err(|text| Failure::new(Cause::Other, text))?;
+        let commit = match git.fetch(&files.checkout, run).await {
+            Ok(commit) => commit,
+            Err(text) if attempts + 1 < FETCHES_MAX => {
+                return Err(Failure::new(Cause::Other, text));
+            }
+            Err(text) => return self.give_up(leader, files, &text).await,
+        };
+        run.commit = commit.id;
+        run.author = commit.author;
+        run.subject = commit.subject;
+        files.write(heading(run).as_bytes());
+        self.update(leader, |_, stored| stored.clone_from(run))
+            .await?;
+        let tree = match git.tree(&files.checkout, &run.commit).await {
+            Ok(tree) => tree,
+            Err(text) => return self.give_up(leader, files, &text).await,
+        };
+        if let Some(before) = plan::unchanged(source, run, &tree) {
+            files.write(
+                format!("It changes no file that stack {stack} uses, so nothing was deployed.\n")
+                    .as_bytes(),
+            );
+            run.is_unchanged = true;
+            run.result = before.result;
+            run.release = before.release;
+            run.reason.clone_from(&before.reason);
+            run.inputs.clone_from(&before.inputs);
+            run.digest.clone_from(&before.digest);
+            self.update(leader, |_, stored| stored.clone_from(run))
+                .await?;
+            return Ok(None);
+        }
+        // On a full disk, the checkout fails too.
+        let _ = rpc::blocking(|| std::fs::write(&files.tree, tree.as_str()));
+        match git.check_out(&files.checkout, &run.commit, &tree).await {
+            Ok(missing) => Ok(Some(Checkout {
+                tree: Some(tree),
+                missing,
+            })),
+            Err(text) => self.give_up(leader, files, &text).await,
+        }
+    }
+
+    /// Does the same for an upload.
+    async fn unpack(
+        &self,
+        leader: &Leader,
+        state: &State,
+        run: &SourceRun,
+        files: &Run,
+        attempts: u32,
+    ) -> Result<Option<Checkout>, Failure> {
+        files.write(heading(run).as_bytes());
+        self.update(leader, |_, stored| stored.clone_from(run))
+            .await?;
+        let problem = match leader.project_archive(state, &run.commit).await {
+            Ok((_, archive)) => match upload::unpack(archive, &files.staging(), &files.checkout.join(output::FILES)).await {
+                Ok(missing) => return Ok(Some(Checkout { tree: None, missing })),
+                Err(error) => format!("the leader can't unpack the upload: {error}"),
+            },
+            Err(_) => "no manager that is up has the files of this upload; send it again with a new ?message=TEXT".to_owned(),
+        };
+        if attempts + 1 < FETCHES_MAX {
+            return Err(Failure::new(Cause::Other, problem));
+        }
+        self.give_up(leader, files, &problem).await
+    }
+
+    /// Ends a run that has no files to deploy.
+    async fn give_up(
+        &self,
+        leader: &Leader,
+        files: &Run,
+        reason: &str,
+    ) -> Result<Option<Checkout>, Failure> {
+        // Programs fail when their daemon stops, and the commit is not to blame.
+        if leader.stop.is_cancelled() {
+            return Err(Failure::outdated());
+        }
+        files.write(format!("error: {}\n", reason.trim()).as_bytes());
+        self.fail(leader, reason).await?;
+        Ok(None)
+    }
+
     async fn update(
         &self,
         leader: &Leader,
@@ -276,13 +365,8 @@ impl Deploy {
 
     /// Ends a run with the result of the release that it has already. A further deploy would run a failed migration again.
     async fn follow(&self, leader: &Leader, run: &SourceRun, number: u32, files: &Run) -> Outcome {
-        files.write(
-            format!(
-                "Commit {}\nIts release {number} has begun already.\n",
-                run.title()
-            )
-            .as_bytes(),
-        );
+        files
+            .write(format!("{}Its release {number} has begun already.\n", heading(run)).as_bytes());
         self.update(leader, |_, run| run.manager = Some(leader.local.id))
             .await?;
         let result = |state: &State| {

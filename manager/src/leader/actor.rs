@@ -19,6 +19,9 @@ pub fn text(state: &State, principal: &Principal) -> Option<String> {
     let printable = |name: &str| api::text::printable_within(name, NAME_MAX);
     let user = match (&principal.user, &principal.login) {
         (User::Node | User::Anonymous, _) => return None,
+        (User::Account(name), _) if principal.via == Via::Token => {
+            return Some(format!("{} (token)", printable(name)));
+        }
         (User::Account(name), _) => return Some(format!("{} (dashboard user)", printable(name))),
         (User::Uid(_), Some(name)) | (User::Certificate(name), _) => printable(name),
         (User::Uid(uid), None) => format!("uid {uid}"),
@@ -29,6 +32,7 @@ pub fn text(state: &State, principal: &Principal) -> Option<String> {
         Via::Socket => "clusterctl",
         Via::DockerApi => "Docker API",
         Via::Dashboard => "dashboard",
+        Via::Token => "token",
     };
     Some(format!("{user}{} ({via})", place.unwrap_or_default()))
 }

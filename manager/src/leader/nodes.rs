@@ -2,9 +2,10 @@
 
 use super::Leader;
 use crate::statuses::problem;
+use api::Streaming;
 use api::model::{Node, NodeId, Role};
-use api::proto::Digests;
 use api::proto::data_client::DataClient;
+use api::proto::{DataChunk, Digests, FilesRequest};
 use api::state::State;
 use futures_util::future::join_all;
 use planner::lookup;
@@ -109,5 +110,30 @@ impl Leader {
             }
         }
         holders
+    }
+
+    /// Returns a node that has some project files, and their archive.
+    pub async fn project_archive(
+        &self,
+        state: &State,
+        digest: &str,
+    ) -> Result<(Arc<Node>, Streaming<DataChunk>), Status> {
+        let request = FilesRequest {
+            digest: digest.to_owned(),
+        };
+        // The leader's own node has most files, and asking it alone waits for no other.
+        let own = data_node(state, self.local.id)?;
+        if let Ok(archive) = self.data_client(&own).read_files(request.clone()).await {
+            return Ok((own, archive.into_inner()));
+        }
+        let mut found = self.file_holders(state, vec![digest.to_owned()]).await;
+        for node in found.remove(digest).unwrap_or_default() {
+            if let Ok(archive) = self.data_client(&node).read_files(request.clone()).await {
+                return Ok((node, archive.into_inner()));
+            }
+        }
+        Err(Status::not_found(
+            "no node that is up has the deployed files; deploy the stack again",
+        ))
     }
 }

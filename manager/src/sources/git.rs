@@ -2,7 +2,7 @@
 
 use super::output::FILES;
 use super::program::{self, MemoryFile};
-use api::model::{Message, SourceRun, StackSource};
+use api::model::{CHECKOUT_BYTES_MAX, CHECKOUT_FILES_MAX, Message, SourceRun, StackSource};
 use api::text::{bytes, printable_within};
 use api::{advice, message};
 use data_encoding::{BASE64, BASE64_NOPAD};
@@ -18,9 +18,6 @@ use tokio::process::Command;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
-/// Limits of a checkout. The first also applies to what is fetched for it.
-const BYTES_MAX: u64 = 500_000_000;
-const FILES_MAX: usize = 200_000;
 const SUBMODULES_MAX: usize = 32;
 /// Depths of a fetch. Git's number for all history also passes the tips that were fetched before.
 const TIP: &str = "--depth=1";
@@ -191,7 +188,7 @@ impl<'a> Git<'a> {
             }
             _ if lower.contains("index-pack") => advice!(
                 "make the commit smaller than {}, or free space on the leader",
-                bytes(BYTES_MAX)
+                bytes(CHECKOUT_BYTES_MAX)
             ),
             Remote::Https(_) if lower.contains("certificate") => {
                 advice!(
@@ -277,7 +274,7 @@ impl<'a> Git<'a> {
         let mut command = program::command("/bin/sh", User::Nobody(Some(folder)));
         let script = format!(
             "umask 022; ulimit -f {}; cd {FOLDER}/{FILES} && exec git \"$@\"",
-            BYTES_MAX / 512
+            CHECKOUT_BYTES_MAX / 512
         );
         self.prepare(command.args(["-c", &script, "sh"]).args(arguments));
         command
@@ -488,9 +485,9 @@ struct Submodule {
 /// Adds a tree to the bytes and files of a checkout, unless they would exceed the limits.
 fn admit(used: &mut (u64, usize), tree: &Tree) -> Result<(), Message> {
     let (size, count) = (used.0.saturating_add(tree.bytes()), used.1 + tree.count());
-    if size > BYTES_MAX || count > FILES_MAX || tree.is_cut() {
+    if size > CHECKOUT_BYTES_MAX || count > CHECKOUT_FILES_MAX || tree.is_cut() {
         return Err(message!(
-            "the commit has {} in {count} files, and the limits are {} and {FILES_MAX}", bytes(size), bytes(BYTES_MAX);
+            "the commit has {} in {count} files, and the limits are {} and {CHECKOUT_FILES_MAX}", bytes(size), bytes(CHECKOUT_BYTES_MAX);
             "deploy from a smaller repository"
         ));
     }

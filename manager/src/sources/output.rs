@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Subfolder of a checkout that has the files of the commit. No mount of a stack may contain this name.
 pub(crate) const FILES: &str = "files-of-the-commit";
+/// Extension of the folder in which a run unpacks its upload.
+const STAGING: &str = "unpacking";
 /// Bytes that are kept of the start of a run's output, and of its end.
 const START_BYTES_MAX: usize = 768 << 10;
 const END_BYTES_MAX: usize = 128 << 10;
@@ -38,6 +40,7 @@ pub(crate) fn collect(folder: &Path, state: &State) {
         for file in fs::read_dir(entry.path()).into_iter().flatten().flatten() {
             if !kept.contains(&file.path().with_extension("log")) {
                 let _ = fs::remove_file(file.path());
+                let _ = fs::remove_dir_all(file.path().with_extension(STAGING));
             }
         }
     }
@@ -93,6 +96,11 @@ impl Run {
                 .append(true)
                 .open(path(folder, stack, run))?,
         })
+    }
+
+    /// Returns the folder in which an upload is unpacked.
+    pub fn staging(&self) -> PathBuf {
+        self.tree.with_extension(STAGING)
     }
 
     /// A full disk costs only the output.

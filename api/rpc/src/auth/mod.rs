@@ -169,7 +169,10 @@ pub fn identify(
                 _ => own,
             };
             if let (User::Uid(uid), None) = (&principal.user, principal.node)
-                && matches!(effect(path), Effect::Maintain | Effect::Change)
+                && matches!(
+                    effect(path),
+                    Effect::Maintain | Effect::RollBack | Effect::Deploy | Effect::Change
+                )
             {
                 principal.login = passwd::login(*uid);
             }

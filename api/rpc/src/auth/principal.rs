@@ -38,6 +38,8 @@ pub enum Via {
     Socket,
     DockerApi,
     Dashboard,
+    /// A request with a deploy token.
+    Token,
 }
 
 /// The user behind a request.
@@ -69,11 +71,15 @@ impl Principal {
         Some(Self::new(User::Certificate(subject), Rights::All))
     }
 
-    /// Returns the principal of a user who has logged in to the dashboard.
+    /// Returns the principal of a user who has logged in to the dashboard, or has shown a deploy token.
     #[must_use]
     pub fn of_account(name: &str, role: AccountRole, stacks: &[String]) -> Self {
         Self {
-            via: Via::Dashboard,
+            via: if role == AccountRole::Deployer {
+                Via::Token
+            } else {
+                Via::Dashboard
+            },
             stacks: stacks.to_vec(),
             ..Self::new(User::Account(name.to_owned()), role.into())
         }
@@ -156,6 +162,7 @@ impl Principal {
             Via::Socket => "",
             Via::DockerApi => ";via=docker",
             Via::Dashboard => ";via=dashboard",
+            Via::Token => ";via=token",
         });
         text.extend(
             self.stacks
@@ -195,6 +202,7 @@ impl Principal {
                 ("login", name) => principal.login = Some(decode(name)?),
                 ("via", "docker") => principal.via = Via::DockerApi,
                 ("via", "dashboard") => principal.via = Via::Dashboard,
+                ("via", "token") => principal.via = Via::Token,
                 ("stack", name) => principal.stacks.push(decode(name)?),
                 _ => return None,
             }

@@ -19,6 +19,10 @@ pub enum Effect {
     Reveal,
     /// Scales, restarts or rolls back a service of the caller's stacks.
     Maintain,
+    /// Rolls back one of the caller's stacks.
+    RollBack,
+    /// Runs the caller's code in one of its stacks, within the limits of that stack's source, or returns the output of that.
+    Deploy,
     /// Changes something else, or runs a process.
     Change,
 }
@@ -28,20 +32,29 @@ pub enum Effect {
 pub enum Rights {
     /// [`Effect::View`] and [`Effect::Survey`].
     Viewer,
-    /// The rights of a viewer, and [`Effect::Maintain`].
+    /// The rights of a viewer, [`Effect::Maintain`] and [`Effect::RollBack`].
     Operator,
+    /// The rights of a viewer, [`Effect::Deploy`] and [`Effect::RollBack`], for exactly one stack.
+    Deployer,
     /// The rights of a viewer, and [`Effect::Read`].
     ReadOnly,
     All,
 }
 
 impl Rights {
-    pub(super) const EACH: [Self; 4] = [Self::Viewer, Self::Operator, Self::ReadOnly, Self::All];
+    pub(super) const EACH: [Self; 5] = [
+        Self::Viewer,
+        Self::Operator,
+        Self::Deployer,
+        Self::ReadOnly,
+        Self::All,
+    ];
 
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
             Self::Operator => "operator",
+            Self::Deployer => "deployer",
             Self::ReadOnly => "read-only",
             Self::All => "all",
         }
@@ -54,6 +67,7 @@ impl From<AccountRole> for Rights {
             AccountRole::Viewer => Self::Viewer,
             AccountRole::Operator => Self::Operator,
             AccountRole::Admin => Self::All,
+            AccountRole::Deployer => Self::Deployer,
         }
     }
 }
@@ -80,10 +94,14 @@ pub fn authorize(
 ) -> Result<(), Forbidden> {
     let (rights, is_unlimited) = (principal.rights, !principal.is_limited());
     let is_allowed = match effect {
+        // An empty list would mean all stacks.
+        _ if principal.is_deployer() && principal.stacks.len() != 1 => false,
         Effect::View => true,
         Effect::Survey => is_unlimited,
         Effect::Read => is_unlimited && principal.sees_values(),
         Effect::Maintain => matches!(rights, Rights::Operator | Rights::All),
+        Effect::RollBack => matches!(rights, Rights::Operator | Rights::Deployer | Rights::All),
+        Effect::Deploy => principal.is_deployer() || (is_unlimited && rights == Rights::All),
         Effect::Reveal | Effect::Change => is_unlimited && rights == Rights::All,
     };
     if is_allowed {
@@ -103,6 +121,12 @@ impl Principal {
     pub fn may_call(&self, method: &str) -> bool {
         let path = format!("/clusterd.v1.Control/{method}");
         super::access(&path).is_some() && authorize(self, effect(&path), method).is_ok()
+    }
+
+    /// Returns true for the user of a deploy token.
+    #[must_use]
+    pub fn is_deployer(&self) -> bool {
+        self.rights == Rights::Deployer
     }
 
     /// Returns whether this principal is limited to some stacks.

@@ -9,11 +9,14 @@ const OF_OWN_STACKS: &str = "Events GetHistory GetRouteStats GetStatus ListFindi
 const OF_THE_CLUSTER: &str = "GetCa GetMove GetRestore InspectCluster ListBackups ListBlobs \
     ListRepositories ListSnapshots MeasureDisks RouteLogs";
 const OF_OPERATORS: &str = "RestartService RollbackService RollbackStack ScaleService";
+const OF_DEPLOYERS: &str = "ReadSourceOutput RollbackStack RunCommand UploadSource";
 
 #[test]
 fn every_role_may_call_exactly_its_list() {
     let shop = ["shop".to_owned()];
-    let roles: [(AccountRole, &[String], &[&str]); 5] = [
+    let roles: [(AccountRole, &[String], &[&str]); 7] = [
+        (AccountRole::Deployer, &shop, &[OF_OWN_STACKS, OF_DEPLOYERS]),
+        (AccountRole::Deployer, &[], &[]),
         (AccountRole::Viewer, &shop, &[OF_OWN_STACKS]),
         (AccountRole::Viewer, &[], &[OF_OWN_STACKS, OF_THE_CLUSTER]),
         (AccountRole::Operator, &shop, &[OF_OWN_STACKS, OF_OPERATORS]),

@@ -1,6 +1,6 @@
 //! Access table of all RPCs.
 
-use super::Effect::{self, Change, Maintain, Reveal, Survey, View};
+use super::Effect::{self, Change, Deploy, Maintain, Reveal, RollBack, Survey, View};
 
 /// Callers that may make a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +94,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/ListReleases", Access::Read, View),
     ("Control/CompareReleases", Access::Read, Effect::Read),
     ("Control/ReportRoutes", Access::Operate, Change),
-    ("Control/RollbackStack", Access::Operate, Maintain),
+    ("Control/RollbackStack", Access::Operate, RollBack),
     ("Control/RemoveStack", Access::Operate, Change),
     ("Control/ListServices", Access::Read, View),
     ("Control/ScaleService", Access::Operate, Maintain),
@@ -103,7 +103,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/RollbackService", Access::Operate, Maintain),
     ("Control/RunJob", Access::Operate, Change),
     // Not for workers, unlike `Exec`: the new task could bring another service's secrets to the caller's node.
-    ("Control/RunCommand", Access::Operate, Change),
+    ("Control/RunCommand", Access::Operate, Deploy),
     ("Control/Rebalance", Access::Operate, Change),
     ("Control/Events", Access::Read, View),
     ("Control/ListTasks", Access::ReadOwn, View),
@@ -170,7 +170,8 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/UnlinkStack", Access::Operate, Change),
     ("Control/SyncStack", Access::Operate, Change),
     ("Control/ListSources", Access::Inspect, View),
-    ("Control/ReadSourceOutput", Access::Inspect, Reveal),
+    ("Control/ReadSourceOutput", Access::Inspect, Deploy),
+    ("Control/UploadSource", Access::Operate, Deploy),
     ("Control/NotifySource", Access::Operate, Change),
     ("Control/GetHistory", Access::Read, View),
     ("Control/GetRouteStats", Access::Read, View),

@@ -10,24 +10,28 @@ use crate::screen::remark;
 use crate::time::parse_interval_ms;
 use anyhow::{Context, Result, anyhow, ensure};
 use api::model::{Command, Feature};
-use api::proto::{Confidential, LinkStackRequest, SyncStackRequest};
-use api::warning;
+use api::proto::{Confidential, LinkStackRequest, ListUsersRequest, SyncStackRequest};
+use api::{message, warning};
 use std::io::{IsTerminal, stdin};
 use std::path::{Path, PathBuf};
 
-/// Deploy each new commit of a Git repository as a stack, or change those settings
+/// Deploy a stack from the commits of a Git repository or from uploads, or change those settings
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Deploys the branch at once. For a stack that is linked, options that you leave out keep their values, a list is replaced as \
+Deploys the branch, or the last upload, at once. For a stack that is linked, options that you leave out keep their values, a list is replaced as \
 a whole, and \"none\" clears a setting.
 
 Examples:
   clusterctl stack link shop git@git.example.com:team/shop.git --allow host:shop.example.com
   clusterctl stack link staging https://git.example.com/team/shop.git --branch next --token-file token.txt
+  clusterctl stack link shop --uploads --allow host:shop.example.com
   clusterctl stack link shop --env-file production.env --pull-schedule '0 3 * * *'
   clusterctl stack link shop --tag 'v*'
   clusterctl stack link shop --renew key --renew secret")]
 pub struct Args {
+    /// Deploy the archives that a pipeline sends with a deploy token, instead of following a repository
+    #[arg(long, conflicts_with_all = ["url", "branch", "tag", "token_file", "host_key", "interval", "renew"])]
+    uploads: bool,
     /// Branch [default: that of the repository]
     #[arg(long, value_name = "NAME")]
     branch: Option<String>,
@@ -93,11 +97,25 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .pop()
         .map(|row| row.source);
     ensure!(
-        old.is_some() || args.url.is_some(),
-        "stack {stack} has no source yet; add the repository's URL to the command"
+        old.is_some() || args.url.is_some() || args.uploads,
+        "stack {stack} has no source yet; add the repository's URL to the command, or --uploads"
     );
     let old = old.unwrap_or_default();
     let mut settings = old.settings;
+    if args.uploads {
+        level::require(client, Feature::DEPLOY_TOKENS).await?;
+        settings.url.clear();
+        settings.branch.clear();
+        settings.tag.clear();
+    }
+    settings.uploads = args.uploads || (settings.uploads && args.url.is_none());
+    ensure!(
+        !settings.uploads || args.renew.is_empty(),
+        message!(
+            "stack {stack} takes uploads, so it has no deploy key and no webhook";
+            "replace a token with {command}" => user_token("NAME")
+        )
+    );
     if args.tag.is_some() || !args.renew.is_empty() {
         level::require(client, Feature::GIT_TAGS).await?;
     }
@@ -210,18 +228,22 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             "Enter this secret in the webhook and in your pipelines:\n  {secret}"
         ))?;
     }
-    output::line(format!(
-        "Stack {stack} follows {}. {} shows its webhook and its runs.",
-        settings.url,
-        Command::stack_source(Some(stack))
-    ))?;
+    if settings.uploads {
+        describe_uploads(client, stack, &row).await?;
+    } else {
+        output::line(format!(
+            "Stack {stack} follows {}. {} shows its webhook and its runs.",
+            settings.url,
+            Command::stack_source(Some(stack))
+        ))?;
+    }
     if row.source.is_paused {
         return output::line(format!(
             "It is paused until {}.",
             Command::stack_resume(stack)
         ));
     }
-    if args.detach || !row.source.is_forced {
+    if args.detach || !row.source.is_forced || (settings.uploads && row.source.upload.is_none()) {
         return Ok(());
     }
     if is_new_key && stdin().is_terminal() {
@@ -239,6 +261,34 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .try_into()?;
     }
     source::follow(client, &row).await
+}
+
+/// Prints the URL for uploads, and the steps that are still missing.
+async fn describe_uploads(client: &Client, stack: &str, row: &source::Row) -> Result<()> {
+    match &row.upload_url {
+        Some(url) => output::line(format!("Stack {stack} takes uploads at {url}"))?,
+        None => remark(
+            message!("Stack {stack} takes uploads, but has no URL for them yet."; "Publish the dashboard: {command}" => set_dashboard()),
+        ),
+    }
+    if row.source.upload.is_none() {
+        remark("These settings apply from the next upload on.");
+    }
+    let users = client
+        .control()
+        .list_users(ListUsersRequest {})
+        .await?
+        .into_inner()
+        .users;
+    if !users
+        .iter()
+        .any(|user| user.token_expires_at.is_some() && user.stacks == [stack])
+    {
+        remark(
+            message!("It has no token yet."; "Create one: {command}" => user_add_deployer(&stack)),
+        );
+    }
+    Ok(())
 }
 
 /// Returns the values of an option that was given.

@@ -18,7 +18,7 @@ const FAILURES_MAX: u32 = 100;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the stacks that follow a Git repository, or show the settings and runs of one
+    /// List the stacks that follow a Git repository or take uploads, or show the settings and runs of one
     #[command(after_help = "\
 Examples:
   clusterctl stack source
@@ -74,6 +74,7 @@ pub struct Row {
     pub source: StackSource,
     hook_url: Option<String>,
     pub hook_secret: Option<String>,
+    pub upload_url: Option<String>,
 }
 
 impl TryFrom<SourceRow> for Row {
@@ -84,6 +85,7 @@ impl TryFrom<SourceRow> for Row {
             stack: row.stack,
             source: row.source.unwrap_or_default().try_into()?,
             hook_url: Some(row.hook_url).filter(|url| !url.is_empty()),
+            upload_url: Some(row.upload_url).filter(|url| !url.is_empty()),
             hook_secret: row.hook_secret.map(|secret| secret.text),
         })
     }
@@ -102,6 +104,7 @@ struct Shown<'a> {
     hook_url: Option<&'a str>,
     /// Secret of the webhook, shown only for a single source.
     hook_secret: Option<&'a str>,
+    upload_url: Option<&'a str>,
     runs: &'a [SourceRun],
 }
 
@@ -121,6 +124,7 @@ impl Row {
             deploy_key: source.public_key.trim(),
             hook_url: self.hook_url.as_deref(),
             hook_secret: None,
+            upload_url: self.upload_url.as_deref(),
             runs: &source.runs,
         }
     }
@@ -183,7 +187,7 @@ pub async fn run(client: &Client, command: Command) -> Result<()> {
                     let commit = it.runs.first().map(SourceRun::title).unwrap_or_default();
                     vec![
                         it.stack.into(),
-                        it.settings.url.clone(),
+                        it.settings.origin().into(),
                         format!("{}{}", it.settings.branch, it.settings.tag),
                         it.state.into(),
                         commit,
@@ -237,18 +241,28 @@ fn show(row: &Row, format: Format) -> Result<()> {
     }
     let settings = shown.settings;
     let no_hook = format!("none until {}", api::model::Command::set_dashboard());
+    let mut interval = String::new();
+    let mut hook_url = "";
+    let mut upload_url = "";
+    if settings.uploads {
+        upload_url = shown.upload_url.unwrap_or(&no_hook);
+    } else {
+        interval = format_interval_ms(settings.interval_ms);
+        hook_url = shown.hook_url.unwrap_or(&no_hook);
+    }
     let lines = [
         ("URL:", &*settings.url),
+        ("Uploads:", upload_url),
         ("Branch:", &settings.branch),
         ("Tags:", &settings.tag),
         ("Folder:", &settings.folder),
         ("Files:", &output::join(&settings.files)),
         ("Profiles:", &output::join(&settings.profiles)),
         ("Allowed:", &output::join(&settings.allowed)),
-        ("Interval:", &format_interval_ms(settings.interval_ms)),
+        ("Interval:", &interval),
         ("Newer images:", &settings.pull_schedule),
         ("Deploy key:", shown.deploy_key),
-        ("Webhook:", shown.hook_url.unwrap_or(&no_hook)),
+        ("Webhook:", hook_url),
         ("Its secret:", shown.hook_secret.unwrap_or_default()),
         ("State:", shown.state),
         ("Problem:", shown.failure),
@@ -298,19 +312,20 @@ pub async fn follow(client: &Client, asked: &Row) -> Result<()> {
             source.failure
         );
     };
+    let noun = source.settings.noun();
     let run = print_output(client, stack, run.number).await?;
     ensure!(
         !run.is_cancelled,
-        "the deploy of commit {} was cancelled: {}",
+        "the deploy of {noun} {} was cancelled: {}",
         run.title(),
         run.reason
     );
     ensure!(
         run.result == RunResult::Succeeded,
-        "commit {} has failed; the next one is deployed as usual",
+        "{noun} {} has failed; the next one is deployed as usual",
         run.title()
     );
-    output::line(format!("Stack {stack} runs commit {}.", run.title()))
+    output::line(format!("Stack {stack} runs {noun} {}.", run.title()))
 }
 
 /// Prints the output of a run on stderr until the run has ended, and returns it.

@@ -33,9 +33,13 @@ pub(super) async fn card(session: &Session, stack: &str) -> Option<Markup> {
             }
         }
     };
+    let subject = if source.settings.uploads {
+        "Uploads".to_owned()
+    } else {
+        format!("Commits of {}", source.settings.url)
+    };
     let title = format!(
-        "Commits of {}{}",
-        source.settings.url,
+        "{subject}{}",
         if source.is_paused { " (paused)" } else { "" }
     );
     Some(parts::card(

@@ -86,6 +86,7 @@ pub fn page(
         AccountRole::Viewer => "viewer",
         AccountRole::Operator => "operator",
         AccountRole::Admin => "admin",
+        AccountRole::Deployer => "deployer",
     };
     let body = html! {
         body data-view=(address.page.path()) data-now=(rpc::now().0) {

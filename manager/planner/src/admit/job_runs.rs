@@ -30,6 +30,8 @@ pub fn refuse(before: &State, ops: &[Op], now: Timestamp) -> Result<(), Refusal>
 
 fn changed_job(op: &Op) -> Option<ServiceId> {
     match op {
+        // A one-off command needs the right to its own call instead.
+        Op::CreateService(new) if new.spec.template.one_off.is_some() => None,
         Op::CreateService(new) => new.spec.job.then_some(new.id),
         Op::UpdateService { id, spec, .. } => spec.job.then_some(*id),
         _ => None,

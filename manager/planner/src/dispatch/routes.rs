@@ -211,9 +211,17 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
         challenges: challenges.collect(),
         trusted_proxies: settings.trusted_proxies.clone(),
         proxy_protocol: settings.proxy_protocol.clone(),
-        dashboard: dashboard.map(Into::into),
+        dashboard: dashboard.map(served_dashboard),
         ..RouteTable::default()
     })
+}
+
+/// Returns the dashboard's route with time for the requests of deploy tokens, which wait for builds and commands.
+fn served_dashboard(route: &api::model::Route) -> api::proto::Route {
+    const RESPONSE_MS: u32 = 3_600_000;
+    let mut route = route.clone();
+    route.response_ms = Some(RESPONSE_MS);
+    (&route).into()
 }
 
 /// Returns the routes of all services, and those that stay until a release has worked.

@@ -17,10 +17,11 @@ pub fn findings(state: &State) -> impl Iterator<Item = Finding> {
             false => (source.failure.clone().after(format_args!("stack {stack} gets no new commits: ")), advice!("see the leader's log")),
             true => {
                 let run = results::failed(state, stack, source)?;
-(
-                    message!("commit {} of stack {stack} has failed: {}", run.title(), printable_within(&run.reason, 600)),
+                let next = if run.is_upload() { "upload a version" } else { "push a commit" };
+                (
+                    message!("{} {} of stack {stack} has failed: {}", source.settings.noun(), run.title(), printable_within(&run.reason, 600)),
                     advice!(
-                        "read the output of that deploy, which has the number {}, then push a commit that works: {command}",
+                        "read the output of that deploy, which has the number {}, then {next} that works: {command}",
                         run.number => stack_output(&stack, run.number)
                     ),
                 )

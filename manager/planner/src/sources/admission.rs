@@ -1,6 +1,6 @@
 //! Refuses commits and rollbacks that exceed the limits of their Git link.
 
-use super::limits;
+use super::{limits, tokens};
 use crate::refusal::Refusal;
 use api::message;
 use api::model::{Command, ServiceSpec, SourceRun, StackSource, StackSpec};
@@ -27,8 +27,13 @@ pub fn admit<'a>(
     let run = source.running().filter(|run| run.number == number);
     let run = run
         .ok_or_else(|| Refusal::first(format!("run {number} of stack {} has ended", stack.name)))?;
-    limits::problems(state, stack, source, with_options)
-        .map_or(Ok(run), |text| Err(crate::refusal::denied(text)))
+    if let Some(text) = limits::problems(state, stack, source, with_options) {
+        return Err(crate::refusal::denied(text));
+    }
+    if source.settings.uploads {
+        tokens::admit_backups(state, stack, source)?;
+    }
+    Ok(run)
 }
 
 /// Refuses the configurations of a release if they need a permission that the stack's source no longer has.
@@ -49,7 +54,8 @@ pub fn admit_effects(
     stack: &str,
     verdict: &crate::guard::Verdict,
 ) -> Result<(), Refusal> {
-    let Some(command) = limits::allow_commit_command(stack, find(state, stack)?) else {
+    let source = find(state, stack)?;
+    let Some(command) = limits::allow_commit_command(stack, source) else {
         return Ok(());
     };
     let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
@@ -80,7 +86,7 @@ pub fn admit_effects(
         ),
     };
     Err(crate::refusal::denied(message!(
-        "a commit may not take data or its protection away, or admit more clients: {first}{more}.";
-        "Change the commit, or if that is intended run {command}" => command
+        "{} may not take data or its protection away, or admit more clients: {first}{more}.", source.settings.any_commit();
+        "Change the {}, or if that is intended run {command}", source.settings.noun() => command
     )))
 }

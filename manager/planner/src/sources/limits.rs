@@ -3,7 +3,7 @@
 mod names;
 mod rollback;
 
-pub use rollback::of_release;
+pub use rollback::{is_of_commit, of_release};
 
 use crate::shared_names::volumes::{has_prefix, may_be_same, mounted, users};
 use api::message;
@@ -100,8 +100,8 @@ pub fn ungiven_image(stack: &str, source: &StackSource, image: &str, reason: &st
     let wanted = format!("image:{}", repository(image));
     let command = allow_command(stack, source.settings.allowed.iter().chain([&wanted]));
     message!(
-        "a commit may use only what belongs to its stack: not the image {image}, unless its registry has it ({reason})";
-        "change the commit,";
+        "{} may use only what belongs to its stack: not the image {image}, unless its registry has it ({reason})", source.settings.any_commit();
+        "change the {},", source.settings.noun();
         "or as an administrator who trusts it run {command}" => command
     )
 }
@@ -128,10 +128,10 @@ pub fn allow_commit_command(stack: &str, source: &StackSource) -> Option<Command
         &source.settings.allowed,
     );
     let mut ids = allowed.iter().filter_map(|it| it.strip_prefix("commit:"));
-    let (this, others) = (
-        format!("commit:{commit:.12}"),
-        allowed.iter().filter(|it| !it.starts_with("commit:")),
-    );
+    // The sender of an upload could find two archives whose shorter ids are equal.
+    let digits = if source.settings.uploads { 40 } else { 12 };
+    let this = format!("commit:{commit:.digits$}");
+    let others = allowed.iter().filter(|text| !text.starts_with("commit:"));
     (!ids.any(|id| id.len() >= 7 && commit.starts_with(id)))
         .then(|| allow_command(stack, others.chain([&this])))
 }
@@ -185,10 +185,20 @@ pub fn problems(
             check.dns_names(&service.spec, network, aliases);
         }
     }
+    let needs_power = check
+        .problems
+        .iter()
+        .any(|(_, exception)| exception == "power");
     let (texts, command) = check.result()?;
+    if needs_power && source.settings.uploads {
+        return Some(message!(
+            "an upload may use only what belongs to its stack: {texts}";
+            "a token never gets root access to a node, so move that service to a stack that an administrator deploys"
+        ));
+    }
     Some(message!(
-        "a commit may use only what belongs to its stack: {texts}";
-        "change the commit,";
+        "{} may use only what belongs to its stack: {texts}", source.settings.any_commit();
+        "change the {},", source.settings.noun();
         "or as an administrator who trusts it run {command}" => command
     ))
 }

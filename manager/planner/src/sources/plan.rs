@@ -2,7 +2,7 @@
 
 use api::model::{
     Availability, Command, LEVEL_0_4, Message, Node, NodeId, NodeState, RunCause, RunResult,
-    SourceRun, StackSource, Timestamp,
+    SourceRun, SourceUpload, StackSource, Timestamp,
 };
 use api::state::State;
 use scheduler::routes::is_manager;
@@ -23,8 +23,8 @@ pub fn polled(
     head: &Result<Head, Message>,
     now: Timestamp,
 ) {
-    // The poll is repeated after that run.
-    if awaits_tasks(state, stack, source) {
+    // The poll is repeated after that run, or after the next upload.
+    if awaits_tasks(state, stack, source) || lacks_upload(source) {
         return;
     }
     let is_requested = source.answered < requested;
@@ -43,7 +43,10 @@ pub fn polled(
     {
         return;
     }
-    cancel(source, &format!("commit {commit:.8} has replaced it"));
+    cancel(
+        source,
+        &format!("{} {commit:.8} has replaced it", source.settings.noun()),
+    );
     let is_scheduled = source
         .settings
         .schedule()
@@ -59,7 +62,10 @@ pub fn polled(
     });
     // The server may fail between a poll and its fetch.
     let unfetched = source.runs.iter().take_while(|run| {
-        run.commit == *commit && run.manager.is_none() && run.result == RunResult::Failed
+        run.commit == *commit
+            && !run.is_upload()
+            && run.manager.is_none()
+            && run.result == RunResult::Failed
     });
     let is_retry = (1..UNFETCHED_MAX).contains(&unfetched.count())
         || super::handover::is_due(state, stack, source);
@@ -77,7 +83,11 @@ pub fn polled(
     } else {
         return;
     };
+    let upload = source.upload.clone().unwrap_or_default();
     let run = SourceRun {
+        upload: upload.number,
+        author: upload.user,
+        subject: upload.subject,
         number: last.map_or(0, |run| run.number) + 1,
         commit: commit.clone(),
         tag: tag.clone(),
@@ -92,6 +102,12 @@ pub fn polled(
     source.is_forced = false;
     source.runs.insert(0, run);
     source.runs.truncate(RUNS_KEPT);
+}
+
+/// Returns true if a source takes uploads, and has none to deploy.
+#[must_use]
+pub fn lacks_upload(source: &StackSource) -> bool {
+    source.settings.uploads && source.upload.is_none()
 }
 
 /// Returns true while a run waits for the tasks of its release. A newer commit lets them finish, since one may migrate data.
@@ -229,6 +245,17 @@ pub fn rebuilds(state: &State, stack: &str, run: &SourceRun) -> bool {
 pub struct Head {
     pub commit: String,
     pub tag: String,
+}
+
+impl Head {
+    /// Returns the head of a source whose newest upload is this one.
+    #[must_use]
+    pub fn of_upload(upload: &SourceUpload) -> Self {
+        Self {
+            commit: upload.digest.clone(),
+            tag: String::new(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -78,14 +78,18 @@ pub fn failed(state: &State, stack: &str, source: &StackSource) -> Option<Source
         .find(|run| !run.is_unchanged)
         .or_else(|| ended.next())?;
     let run = present(state, stack, source, last);
-    let is_last = state
+    (run.result == RunResult::Failed && is_last_change(state, stack, &run)).then_some(run)
+}
+
+/// Returns true if no other release has come since a run.
+pub(super) fn is_last_change(state: &State, stack: &str, run: &SourceRun) -> bool {
+    state
         .releases(stack)
         .next()
         .is_none_or(|newest| match run.release {
             0 => newest.meta.created_at < run.at,
             number => newest.content.number == number,
-        });
-    (run.result == RunResult::Failed && is_last).then_some(run)
+        })
 }
 
 #[cfg(test)]

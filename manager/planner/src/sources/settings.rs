@@ -123,6 +123,19 @@ pub fn submodule_url(repository: &str, url: &str) -> Option<String> {
         .filter(|it| Remote::of(it).is_ok() && Remote::of(it) == Remote::of(repository))
 }
 
+fn check_uploads(settings: &SourceSettings) -> Result<(), String> {
+    if [&settings.url, &settings.branch, &settings.tag]
+        .iter()
+        .any(|text| !text.is_empty())
+    {
+        return Err("uploads have no URL, --branch or --tag; leave these out".into());
+    }
+    if settings.allows_power() {
+        return Err("--allow power would make each token root on every node; move the services that need it to a stack that an administrator deploys".into());
+    }
+    Ok(())
+}
+
 /// Returns the settings with their defaults, or the first mistake with its cure.
 pub fn checked(mut settings: SourceSettings) -> Result<SourceSettings, String> {
     if settings.interval_ms == 0 {
@@ -138,6 +151,7 @@ pub fn checked(mut settings: SourceSettings) -> Result<SourceSettings, String> {
         pull_schedule,
         interval_ms,
         tag,
+        uploads,
     } = &settings;
     let lists = [files, profiles, allowed];
     let is_odd = |text: &String| text.len() > TEXT_BYTES_MAX || text.contains(char::is_control);
@@ -152,7 +166,11 @@ pub fn checked(mut settings: SourceSettings) -> Result<SourceSettings, String> {
             "give each option at most {ITEMS_MAX} times, with one line of up to {TEXT_BYTES_MAX} bytes"
         ));
     }
-    Remote::of(url)?;
+    if *uploads {
+        check_uploads(&settings)?;
+    } else {
+        Remote::of(url)?;
+    }
     if branch.contains(|c: char| c.is_whitespace() || "~^:?*[\\".contains(c)) {
         return Err(format!("--branch {branch:?} is no name of a branch"));
     }

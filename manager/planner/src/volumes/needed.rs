@@ -1,6 +1,6 @@
 //! Lists the data and images that a prune must keep.
 
-use api::model::{DataChange, DataChangeKind};
+use api::model::{DataChange, DataChangeKind, StackSource};
 use api::proto::Needed;
 use api::state::State;
 use std::collections::BTreeSet;
@@ -35,8 +35,12 @@ pub fn needed(state: &State) -> Needed {
         .map(|spec| &spec.template);
     let templates =
         of_services.chain(tasks().filter_map(|task| state.template(task).map(AsRef::as_ref)));
+    let uploads = state
+        .records::<StackSource>()
+        .filter_map(|source| source.content.upload.as_ref());
     let digests: BTreeSet<&str> = templates
         .flat_map(|template| template.project_digests())
+        .chain(uploads.map(|upload| upload.digest.as_str()))
         .collect();
     Needed {
         service_ids: ids.iter().map(ToString::to_string).collect(),

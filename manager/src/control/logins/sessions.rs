@@ -1,4 +1,4 @@
-//! Sessions of an account. Managers store only the digest of a token.
+//! Sessions and the deploy token of an account. Managers store only the digest of a token.
 
 use super::hex;
 use api::model::{Account, AccountLogin, Timestamp};
@@ -6,6 +6,8 @@ use sha2::{Digest, Sha256};
 
 /// Lifetime of a session.
 const LIFETIME_MS: u64 = 24 * 60 * 60 * 1000;
+/// Lifetime of a deploy token.
+const TOKEN_LIFETIME_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 /// Maximum number of sessions of one user. A further login ends the oldest.
 const SESSIONS_MAX: usize = 16;
 /// Number of client addresses that an account remembers.
@@ -64,9 +66,24 @@ pub fn open(
     expires_at
 }
 
-/// Returns the end of a session, unless it has ended.
+/// Gives a deployer a token in place of its earlier one.
+pub fn issue(account: &mut Account, user: &str, now: Timestamp) -> Token {
+    let token = Token::random(user);
+    account.token = Some(AccountLogin {
+        digest: token.digest(),
+        expires_at: now.plus_ms(TOKEN_LIFETIME_MS),
+    });
+    token
+}
+
+/// Returns the end of a session or a deploy token, unless it has ended.
 pub fn end(account: &Account, token: &Token, now: Timestamp) -> Option<Timestamp> {
     let digest = token.digest();
+    if let Some(stored) = &account.token {
+        let is_valid =
+            stored.digest == digest && stored.expires_at.within(TOKEN_LIFETIME_MS, now) > now;
+        return is_valid.then_some(stored.expires_at);
+    }
     let login = account.logins.iter().find(|login| login.digest == digest)?;
     is_open(login, now).then_some(login.expires_at)
 }
@@ -91,6 +108,18 @@ fn push<T>(list: &mut Vec<T>, item: T, len_max: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_deploy_token_lasts_a_year_or_until_the_next_one() {
+        let now = Timestamp(1);
+        let mut account = Account::default();
+        let old = issue(&mut account, "ci", now);
+        let new = issue(&mut account, "ci", now);
+        assert_eq!(end(&account, &old, now), None);
+        assert!(end(&account, &new, now.plus_ms(TOKEN_LIFETIME_MS - 1)).is_some());
+        assert_eq!(end(&account, &new, now.plus_ms(TOKEN_LIFETIME_MS)), None);
+        assert!(!format!("{account:?}").contains(&new.text()[..64]));
+    }
 
     const START: Timestamp = Timestamp(1_000);
 

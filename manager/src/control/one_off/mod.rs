@@ -9,16 +9,18 @@
 //!
 //! The leader removes each such job that has no call on this manager, which covers lost clients and a change of leader.
 
+use super::caller::unless_revoked;
 use super::exec::{self, Place};
-use super::{Change, Control};
+use super::{Change, Control, sources};
 use crate::ReplyStream;
 use api::Streaming;
-use api::model::{Message, ServiceId, Task, TaskState};
+use api::model::{Message, Service, ServiceId, Task, TaskState};
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
 use api::state::{Op, State};
 use planner::lookup;
 use planner::refusal::Refusal;
+use planner::sources::tokens;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -74,12 +76,39 @@ impl Drop for Call {
 
 pub async fn run(
     control: &Control,
+    input: Streaming<ExecInput>,
+) -> Result<ReplyStream<ExecOutput>, Status> {
+    unless_revoked(control, begin(control, input)).await
+}
+
+/// Finds a service among those that the caller may see.
+fn find(control: &Control, state: &State, target: &str) -> Result<Arc<Service>, Refusal> {
+    let visible = lookup::service(&control.visible(state), target)?;
+    Ok(state
+        .services()
+        .get(&visible.id)
+        .cloned()
+        .unwrap_or(visible))
+}
+
+async fn begin(
+    control: &Control,
     mut input: Streaming<ExecInput>,
 ) -> Result<ReplyStream<ExecOutput>, Status> {
     let start = exec::read_start(&mut input).await?;
     let call = Call::new(control.one_offs.clone());
+    let mut with_options = BTreeSet::new();
+    if control.principal.is_deployer() {
+        let state = control.read(State::clone).await?;
+        let service = find(control, &state, &start.target)?;
+        with_options =
+            sources::volumes_with_options(control, &[state.working_spec(&service)]).await;
+    }
     let create = |state: &State, _| {
-        let service = lookup::service(state, &start.target)?;
+        let service = find(control, state, &start.target)?;
+        if control.principal.is_deployer() {
+            tokens::admit_command(state, state.working_spec(&service), &with_options)?;
+        }
         let job = planner::one_off::create(state, &service, &start, call.job)?;
         Ok(Change {
             ops: vec![Op::CreateService(Box::new(job))],

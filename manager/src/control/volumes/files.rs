@@ -10,7 +10,7 @@ use api::Streaming;
 use api::model::{NodeId, Role};
 use api::proto::{DataChunk, Digests, Done, FilesRequest, ListNeededRequest, Needed};
 use api::state::State;
-use futures_util::TryStreamExt;
+use futures_util::{Stream, TryStreamExt};
 use planner::lookup::data_node;
 use planner::volumes::check_level;
 use planner::volumes::needed::needed;
@@ -29,17 +29,27 @@ pub async fn find(control: &Control, request: Digests) -> Result<Digests, Status
 
 pub async fn put(control: &Control, mut input: Streaming<DataChunk>) -> Result<Done, Status> {
     let digest = chunks::read_header(&mut input).await?.0.name;
+    store(control, &digest, input).await?;
+    Ok(Done {})
+}
+
+/// Stores an archive on the leader's node, and on another manager if there is one.
+pub async fn store(
+    control: &Control,
+    digest: &str,
+    input: impl Stream<Item = Result<DataChunk, Status>> + Send + 'static,
+) -> Result<(), Status> {
     let state = control.read(State::clone).await?;
     check_level(&state)?;
     let own = data_node(&state, control.local.id)?;
-    let archive = chunks::request(chunks::header(&digest, ""), input);
+    let archive = chunks::request(chunks::header(digest, ""), input);
     control
         .data_client(&own)
         .put_files(archive)
         .await
         .map_err(failed_on(&own))?;
-    spares::copy_files(control, &state, &digest, &[own]).await;
-    Ok(Done {})
+    spares::copy_files(control, &state, digest, &[own]).await;
+    Ok(())
 }
 
 /// Returns true for managers, and for nodes with a task that mounts the files.
@@ -68,22 +78,8 @@ pub async fn read(
             "no task of this node mounts these files",
         ));
     }
-    // The leader's own node has most files, and asking it alone waits for no other.
-    let own = data_node(&state, control.local.id)?;
-    if let Ok(archive) = control.data_client(&own).read_files(request.clone()).await {
-        return Ok(Box::pin(archive.into_inner()));
-    }
-    let mut found = control
-        .file_holders(&state, vec![request.digest.clone()])
-        .await;
-    for node in found.remove(&request.digest).unwrap_or_default() {
-        if let Ok(archive) = control.data_client(&node).read_files(request.clone()).await {
-            return Ok(Box::pin(archive.into_inner().map_err(failed_on(&node))));
-        }
-    }
-    Err(Status::not_found(
-        "no node that is up has the deployed files; deploy the stack again",
-    ))
+    let (node, archive) = control.project_archive(&state, &request.digest).await?;
+    Ok(Box::pin(archive.map_err(failed_on(&node))))
 }
 
 pub async fn list_needed(control: &Control, _: ListNeededRequest) -> Result<Needed, Status> {

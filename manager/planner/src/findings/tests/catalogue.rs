@@ -653,6 +653,24 @@ fn workloads() -> Scenes {
             }),
         ),
         (
+            "Deploy tokens expire",
+            status(|cluster| {
+                for (name, days_left) in [("ci", 29), ("new", 31), ("old", -1)] {
+                    let token = api::model::AccountLogin {
+                        digest: String::new(),
+                        expires_at: Timestamp(NOW.0 + days_left * 86_400_000),
+                    };
+                    cluster.record(
+                        name,
+                        api::model::Account {
+                            token: Some(token),
+                            ..api::model::Account::default()
+                        },
+                    );
+                }
+            }),
+        ),
+        (
             "A change has opened a route",
             status(|it| {
                 let state = cluster();

@@ -7,7 +7,7 @@ use api::state::State;
 use std::collections::BTreeSet;
 
 /// Returns true unless the services of a release are known to come from a deploy by hand.
-fn is_of_commit(state: &State, stack: &str, mut number: u32) -> bool {
+pub fn is_of_commit(state: &State, stack: &str, mut number: u32) -> bool {
     for release in state.releases(stack).map(|stored| stored.content) {
         match release.restores {
             _ if release.number != number => {}

@@ -1,0 +1,145 @@
+//! Keeps a deploy token from its stack's backups, and from the root access that an administrator has given a service. Pure.
+
+use super::{limits, uploads};
+use crate::powers::Powers;
+use crate::refusal::{Refusal, denied};
+use crate::shared_names::volumes::{may_be_same, mounted};
+use api::message;
+use api::model::{
+    KeptPolicy, Release, ServiceSpec, StackSource, StackSpec, TaskTemplate, VolumePolicy,
+};
+use api::state::State;
+use std::collections::BTreeSet;
+
+/// Refuses an upload that changes how a volume is backed up, unless an administrator has allowed that upload.
+///
+/// Even a change that keeps as many snapshots could replace them with useless ones.
+pub(super) fn admit_backups(
+    state: &State,
+    stack: &StackSpec,
+    source: &StackSource,
+) -> Result<(), Refusal> {
+    let Some(command) = limits::allow_commit_command(&stack.name, source) else {
+        return Ok(());
+    };
+    match changed_backup(state, stack) {
+        None => Ok(()),
+        Some(volume) => Err(denied(message!(
+            "an upload may not change the x-backup of volume {volume}";
+            "undo that change,";
+            "or as an administrator who intends it run {command}" => command
+        ))),
+    }
+}
+
+/// Returns a volume that is backed up, and that would get other settings for that.
+fn changed_backup<'a>(state: &State, stack: &'a StackSpec) -> Option<&'a str> {
+    let none = VolumePolicy::default();
+    let own = state.stacks().get(stack.name.as_str());
+    // The policy of a volume that leaves the file altogether is kept. That of an external one ends.
+    let mounts = stack
+        .services
+        .values()
+        .flat_map(|service| mounted(&service.spec));
+    let with_own_policy = mounts
+        .map(|(name, _)| name)
+        .filter(|name| own.is_some_and(|own| own.policies.contains_key(*name)));
+    let declared = stack
+        .volumes
+        .keys()
+        .chain(stack.policies.keys())
+        .map(String::as_str);
+
+    declared.chain(with_own_policy).find(|name| {
+        let old = own.and_then(|own| own.policies.get(*name));
+        let kept = state
+            .record::<KeptPolicy>(name)
+            .map(|kept| &kept.content.policy);
+        let old = old.or(kept).unwrap_or(&none);
+        let new = stack.policies.get(*name).unwrap_or(&none);
+        let is_changed = old.backup != new.backup || old.skips_backup != new.skips_backup;
+        is_changed && (old.backup.is_some() || has_snapshots(state, name))
+    })
+}
+
+/// Returns true also for a volume that is only saved together with another one.
+fn has_snapshots(state: &State, name: &str) -> bool {
+    let mut volumes = state
+        .volumes()
+        .values()
+        .filter(|volume| may_be_same(name, &volume.name));
+    volumes.any(|volume| volume.backups.iter().any(|record| record.last.is_some()))
+}
+
+/// Refuses a token's command in a service. `with_options` are the volumes that have driver options.
+///
+/// # Errors
+/// If the stack takes no uploads now, or the command would have root access to its node.
+pub fn admit_command(
+    state: &State,
+    spec: &ServiceSpec,
+    with_options: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    uploads::open_source(state, spec.stack.as_deref().unwrap_or_default())?;
+    match root_access(state, spec, with_options) {
+        None => Ok(()),
+        Some(access) => Err(denied(format!(
+            "service {} {access}, so only an administrator may run a command in it",
+            spec.name
+        ))),
+    }
+}
+
+/// Refuses a token's rollback. The token may have left programs in the volumes, which that release would run.
+///
+/// # Errors
+/// If an administrator has deployed the release, with root access to a node.
+pub fn admit_rollback(
+    state: &State,
+    target: &Release,
+    with_options: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    // Any rollback to such a release has the limits of the source.
+    if limits::is_of_commit(state, &target.stack, target.number) {
+        return Ok(());
+    }
+    for spec in &target.services {
+        if let Some(access) = root_access(state, spec, with_options) {
+            return Err(denied(format!(
+                "in release {}, service {} {access}, so only an administrator may return to it",
+                target.number, spec.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a service's access to its node, apart from its project files, as the predicate of a sentence.
+fn root_access(
+    state: &State,
+    spec: &ServiceSpec,
+    with_options: &BTreeSet<String>,
+) -> Option<&'static str> {
+    let mut powers = Powers::default();
+    powers.with_options.clone_from(with_options);
+    for template in state
+        .services_with_power()
+        .flat_map(|service| service.templates())
+    {
+        powers.add([&without_project_files(template)]);
+    }
+    powers.of(&spec.name, &without_project_files(&spec.template))
+}
+
+fn without_project_files(template: &TaskTemplate) -> TaskTemplate {
+    let mut template = template.clone();
+    template.container.mounts.retain(|mount| {
+        let is_of_project = mount
+            .options
+            .project
+            .as_ref()
+            .is_some_and(|path| path.root.is_none());
+        !is_of_project || mount.options.propagation.is_some()
+    });
+    template
+}

@@ -3,6 +3,7 @@
 pub mod agents;
 pub mod blackbox;
 pub mod capture;
+pub mod ci_guide;
 pub mod failovers;
 pub mod git;
 pub mod machines;
@@ -11,6 +12,7 @@ pub mod mistakes;
 pub mod notes;
 pub mod operate;
 pub mod pebble;
+pub mod pipeline;
 pub mod requests;
 pub mod s3;
 pub mod server;

@@ -15,6 +15,7 @@ use super::{
     cluster::{Cluster, clusterctl, poll},
     stack::{self, Release, Store, WEB},
 };
+use crate::{pipeline::Pipeline, shell::Shell};
 
 const ROLLBACK: &str = "stack rollback shop";
 
@@ -41,6 +42,8 @@ pub enum Edit {
     HalfBadRelease,
     /// Deploys only the web service, with `x-assets`, from a file whose ledger would crash.
     DeployOnlyWeb,
+    /// Uploads a good and a crashing release with a deploy token, and rolls back with it.
+    Upload,
 }
 
 impl Edit {
@@ -64,6 +67,7 @@ impl Edit {
                 Self::UpdateByHand,
                 Self::OpenCommand,
                 Self::DeployOnlyWeb,
+                Self::Upload,
             ],
         ]
     }
@@ -79,6 +83,7 @@ impl Edit {
             Self::ShareLedger => "share-ledger".into(),
             Self::UpdateByHand => "update-by-hand".into(),
             Self::OpenCommand => "open-command".into(),
+            Self::Upload => "upload".into(),
             Self::DeployOnlyWeb => "deploy-only-web".into(),
             Self::HalfBadRelease => "half-bad-release".into(),
         }
@@ -113,6 +118,7 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
             )
         }
         Edit::OpenCommand => open_command(cluster),
+        Edit::Upload => upload(cluster),
         Edit::DeployOnlyWeb => deploy_only_web(cluster),
         Edit::HalfBadRelease => half_bad_release(cluster),
     }
@@ -122,6 +128,41 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
 fn deploy_usual(cluster: &mut Cluster<'_>) -> Result<()> {
     let line = stack::next_release(cluster, Release::Good)?;
     cluster.insist(&line).map(drop)
+}
+
+fn upload(cluster: &mut Cluster<'_>) -> Result<()> {
+    // Fails unless an earlier step has linked the stack to Git.
+    cluster.attempt("stack unlink shop")?;
+    deploy_usual(cluster)?;
+    let by_hand = cluster.releases.to_string();
+    let options = format!("-c shop.yml --allow host:{}", stack::WEB_HOST);
+    let pipeline = Pipeline::create(Shell(cluster.entry()), "shop", &options)?;
+    let send = format!(
+        "tar c -C '{}' shop.yml | send '' --retry 5",
+        cluster.lab.record().dir()?.display()
+    );
+
+    stack::next_release(cluster, Release::Good)?;
+    pipeline.ok(&send)?;
+    expect_file(
+        cluster,
+        WEB,
+        "/www/index.html",
+        &cluster.releases.to_string(),
+    )?;
+    pipeline.ok("ask rollback -X POST")?;
+    stack::next_release(cluster, Release::Crashing)?;
+    pipeline.refused(&send, 422, "has failed")?;
+    expect_file(cluster, WEB, "/www/index.html", &by_hand)?;
+
+    for line in [
+        "user rm ci",
+        "stack unlink shop",
+        "cluster update --dashboard none",
+    ] {
+        cluster.insist(line)?;
+    }
+    deploy_usual(cluster)
 }
 
 fn take(section: &mut Value, key: &str) -> Value {

@@ -1,7 +1,8 @@
 //! Stacks that follow a Git repository, with real `git` over sshd and `git http-backend`.
 
+use super::refused_commits::{Case, app, beyond_the_stack, compose, incomplete, web};
 use anyhow::{Result, ensure};
-use cluster_tests::shell::{IDLE, LIMIT, Shell, contains};
+use cluster_tests::shell::{LIMIT, Shell, contains};
 use cluster_tests::webhook::{Webhook, summary};
 use cluster_tests::{Lab, git::Repository, paths, server::Server, wait_for, web::Client};
 
@@ -44,11 +45,6 @@ fn with_repository(
         scenario(&lab, manager, Repository::start(&lab)?)
     };
     lab.passes(run());
-}
-
-/// Returns the script that writes a Compose file.
-fn compose(text: &str) -> String {
-    format!("cat >compose.yml <<'END'\n{IDLE}\n{text}\nEND")
 }
 
 /// Waits until the run of a commit has ended. Returns its result and its reason.
@@ -202,9 +198,6 @@ fn a_commit_reaches_nothing_outside_its_stack() {
     with_repository(1, 1, |_, manager, git| {
         manager.ok("echo KEY=of-the-manager >secret; echo 'services: {a: {image: of-the-manager}}' >other.yml")?;
         manager.deploy("services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: }")?;
-        let web = |keys: &str, rest: &str| {
-            compose(&format!("services: {{web: {{<<: *idle, {keys}}}}}\n{rest}"))
-        };
         git.push(
             "Begin",
             &format!(
@@ -235,104 +228,7 @@ fn a_commit_reaches_nothing_outside_its_stack() {
         manager.prints_soon("c exec shop_web touch /go && echo done", "done")?;
         contains(&result(manager, &waiting)?, &["succeeded"])?;
         manager.ok("docker tag busybox:1 127.0.0.1:1/loaded")?;
-        let digest = format!("sha256:{}", "0".repeat(64));
-        let build = |text: &str| {
-            format!(
-                "echo '{text}' >Dockerfile; {}",
-                compose("services: {web: {build: .}}")
-            )
-        };
-        let outside = "leads out of the repository";
-        for (script, reason) in [
-            (web("env_file: /srv/secret", ""), outside),
-            (web("env_file: link/secret", ""), outside),
-            (
-                web("env_file: ../../../../../../../../../srv/secret", ""),
-                outside,
-            ),
-            (
-                web("extends: {file: link/other.yml, service: a}", ""),
-                outside,
-            ),
-            (web("init: true", "include: [link/other.yml]"), outside),
-            (
-                web("secrets: [s]", "secrets: {s: {file: link/secret}}"),
-                outside,
-            ),
-            (web("volumes: ['./link/secret:/s:ro']", ""), outside),
-            (compose("services: {web: {build: link}}"), outside),
-            (
-                compose("services: {web: {build: {context: ., dockerfile: link/secret}}}"),
-                outside,
-            ),
-            // The real path of this link is too long to be resolved.
-            (
-                format!(
-                    "d=$(printf '%0200d/' $(seq 20))$(printf %050d 0); mkdir -p $d; ln -s /srv/secret $d/l; ln -s $d/l long; {}",
-                    web("env_file: long", "")
-                ),
-                outside,
-            ),
-            (
-                format!("git rm -rq 0*; {}", web("volumes: ['/srv:/s']", "")),
-                "--allow 'power'",
-            ),
-            (web("privileged: true", ""), "--allow 'power'"),
-            (web("hostname: a$UNSET", ""), "--env-file FILE"),
-            (
-                web("volumes: ['v:/d']", "volumes: {v: {name: s_data}}"),
-                "--allow 'volume:s_data'",
-            ),
-            (
-                web(
-                    "networks: [n]",
-                    "networks: {n: {external: true, name: s_default}}",
-                ),
-                "--allow 'network:s_default'",
-            ),
-            (
-                web(
-                    "volumes: ['v:/d']",
-                    "volumes: {v: {x-backup: {to: offsite, schedule: '@daily'}}}",
-                ),
-                "--allow 'repository:offsite'",
-            ),
-            // No stack uses this image of the node.
-            (
-                web("image: '127.0.0.1:1/loaded'", ""),
-                "--allow 'image:127.0.0.1:1/loaded'",
-            ),
-            (
-                web(&format!("image: '127.0.0.1:1/mine@{digest}'"), ""),
-                "--allow 'image:127.0.0.1:1/mine'",
-            ),
-            (
-                build("FROM 127.0.0.1:1/loaded"),
-                "--allow 'image:127.0.0.1:1/loaded'",
-            ),
-            (
-                build("FROM busybox:1\nADD http://localhost:1/file /"),
-                "only from public addresses",
-            ),
-            (
-                format!(
-                    "echo '*.bin filter=lfs' >.gitattributes; echo x >a.bin; {}",
-                    build("FROM busybox:1")
-                ),
-                "a.bin is in Git LFS",
-            ),
-            (
-                "git rm -q a.bin; git clone -q ../shop.git inner".into(),
-                "inner is a submodule",
-            ),
-            (
-                format!(
-                    "git rm -q --cached inner; rm -rf inner; {}",
-                    web("x-routes: ['http://bank.test -> https://shop.test']", "")
-                ),
-                "host:bank.test",
-            ),
-        ] {
+        for Case { script, reason } in beyond_the_stack() {
             git.push("Try", &script)?;
             manager.fails("c stack sync shop", reason)?;
             ensure!(
@@ -482,14 +378,12 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
 #[test]
 fn a_commit_deploys_what_it_says_or_fails() {
     with_repository(1, 1, |_, manager, git| {
-        let write = |text: &str| format!("mkdir -p app/conf; cd app; {}\ncd ..", compose(text));
-        let web = |keys: &str| write(&format!("services: {{web: {{<<: *idle, {keys}}}}}"));
         let files = "echo 'services: {tools: {image: busybox:1}}' >compose.yml; echo FROM busybox:1 >app/Dockerfile; echo 1 >app/conf/a";
         git.push(
             "Begin",
             &format!(
                 "{}\n{files}",
-                web("env_file: .env, volumes: [./conf:/conf], environment: {AT: $SOURCE_COMMIT}")
+                app("env_file: .env, volumes: [./conf:/conf], environment: {AT: $SOURCE_COMMIT}")
             ),
         )?;
         manager.ok(r#"echo "PASSWORD='a \$b \"c\"'" >env"#)?;
@@ -504,40 +398,7 @@ fn a_commit_deploys_what_it_says_or_fails() {
             &format!(r#"{commit} a $b "c""#),
         )?;
 
-        let chain = "services: {web: {build: ., image: base}, b: {build: {dockerfile_inline: 'FROM base:latest'}}}";
-        for (script, reason) in [
-            (
-                "mv app/compose.yml app/production.yml".into(),
-                "the commit has no compose.yaml",
-            ),
-            (web("build: {context: ., shm_size: 1m}"), "remove build:"),
-            (
-                web("init: true") + "; ln -s gone app/compose.override.yml",
-                "compose.override.yml",
-            ),
-            (
-                "rm app/compose.override.yml; ".to_owned() + &web("env_file: .env, hostname: a$B"),
-                "--env-file FILE",
-            ),
-            (web("environment: [TOKEN]"), "--env-file FILE"),
-            (web("build: {context: ., args: [TOKEN]}"), "--env-file FILE"),
-            (web("env_file: private.env"), "write env_file: .env"),
-            (
-                web("image: '127.0.0.1:1/a', pull_policy: always"),
-                "127.0.0.1:1/a",
-            ),
-            (write(chain), "use stages"),
-            (
-                write(
-                    "services: {web: {<<: *idle, volumes: ['v:/v']}}\nvolumes: {v: {x-bakup: {}}}",
-                ),
-                "x-backup?",
-            ),
-            (
-                web("volumes: [./conf:/conf]") + "; echo 2 >app/conf/a",
-                "mount it with :ro",
-            ),
-        ] {
+        for Case { script, reason } in incomplete() {
             contains(
                 &result(manager, &git.push("Try", &script)?)?,
                 &["failed", reason],

@@ -10,5 +10,5 @@ mod full_disk;
 mod metrics;
 mod refusals;
 mod screens;
-mod small_server;
+pub mod small_server;
 mod users;

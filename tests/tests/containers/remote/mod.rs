@@ -1,7 +1,5 @@
 //! Containers of other nodes, and clients on other machines: by SSH, by TLS and from CI.
 
-mod ci;
-
 use anyhow::Result;
 use cluster_tests::{Lab, Node, paths, run};
 use std::path::Path;
@@ -106,7 +104,11 @@ fn a_machine_without_clusterd_works_and_deploys_through_ssh() -> Result<()> {
         server.start()?;
         on(server, "serve")?;
         on(laptop, "hosts; contexts")?;
-        for (commit, script) in ci::scripts().iter().enumerate() {
+        for (commit, script) in
+            cluster_tests::ci_guide::scripts("## Deploy from a pipeline over SSH")
+                .iter()
+                .enumerate()
+        {
             on(
                 laptop,
                 &format!("check_out c{commit}\n{script}\nis_deployed c{commit}"),

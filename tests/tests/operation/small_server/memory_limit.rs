@@ -19,7 +19,7 @@ impl MemoryLimit {
     pub fn create(bytes: u64) -> Result<Self> {
         let is_v1 = Path::new(CGROUP_V1).exists();
         let limit = Self {
-            name: format!("small-server-{}", std::process::id()),
+            name: format!("small-server-{}-{bytes}", std::process::id()),
             hierarchy: if is_v1 { CGROUP_V1 } else { CGROUP_V2 },
         };
         let dir = limit.dir();

@@ -3,7 +3,7 @@
 mod background;
 mod changes;
 mod long;
-mod memory_limit;
+pub mod memory_limit;
 
 use anyhow::Result;
 use cluster_tests::shell::Shell;

@@ -52,6 +52,20 @@ impl Caller {
         })
     }
 
+    pub async fn of_token(node: Node<'_>, token: String) -> Result<Self> {
+        let mut client = control(node.socket()?);
+        let request = LoginSession {
+            token: Some(Confidential { text: token }),
+            ..LoginSession::default()
+        };
+        let session = client.check_login(request).await?.into_inner();
+        Ok(Self {
+            principal: Principal::of_user_row(session.user.as_ref().context("no user")?),
+            session,
+            client,
+        })
+    }
+
     pub fn client(&self) -> ControlClient {
         self.client.clone()
     }

@@ -353,3 +353,10 @@ fn no_call_or_page_shows_another_stack_to_a_limited_user() {
         sweep::every_call_and_page(lab.node(2), "lim").await
     });
 }
+
+#[test]
+fn no_call_or_request_shows_another_stack_to_a_deploy_token() {
+    run(1, async |lab| {
+        sweep::every_call_and_request(lab.node(1)).await
+    });
+}

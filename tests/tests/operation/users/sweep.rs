@@ -5,6 +5,7 @@ use super::{LIMIT, PLANTED, sh, user};
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use cluster_tests::blackbox::calls::channel;
+use cluster_tests::pipeline::Pipeline;
 use cluster_tests::shell::Shell;
 use cluster_tests::{Node, wait_for};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -129,16 +130,35 @@ pub async fn every_call_and_page(node: Node<'_>, name: &str) -> Result<()> {
         "clusterctl cluster update --dashboard https://dash.test",
     )?;
     deploy_hidden_folder(node)?;
-    let (channel, is_limited) = (channel(node.socket()?), name == "lim");
-    pages(node, name, is_limited)?;
-    let (caller, mut admitted) = (Caller::log_in(node, name).await?, 0);
+    pages(node, name, name == "lim")?;
+    every_call(node, &Caller::log_in(node, name).await?).await
+}
+
+/// Does the same with a deploy token, which has its own requests in place of pages.
+pub async fn every_call_and_request(node: Node<'_>) -> Result<()> {
+    let pipeline = Pipeline::create(Shell(node), "shop", "")?;
+    for asked in NAMES {
+        let output = pipeline.run(&format!(
+            "set +e; ask status; ask ../{asked}/status; ask 'logs?tail=0&service={asked}'; ask 'run?service={asked}' -d true"
+        ))?;
+        ensure!(output.stdout.contains("shop_typo"), "{output:?}");
+        check(&output.stdout, asked, true, "a token's request")?;
+    }
+    every_call(node, &Caller::of_token(node, pipeline.token).await?).await
+}
+
+async fn every_call(node: Node<'_>, caller: &Caller) -> Result<()> {
+    let channel = channel(node.socket()?);
+    let name = &caller.principal;
+    let is_limited = caller.principal.is_limited();
+    let mut admitted = 0;
     for method in methods() {
-        if !call(&channel, &caller, method, (1, "")).await?.1 {
+        if !call(&channel, caller, method, (1, "")).await?.1 {
             continue;
         }
         admitted += 1;
         for (field, asked) in (1..=3).flat_map(|field| NAMES.map(|it| (field, it))) {
-            let (text, _) = call(&channel, &caller, method, (field, asked)).await?;
+            let (text, _) = call(&channel, caller, method, (field, asked)).await?;
             check(&text, asked, is_limited, &format!("{name}: {method}"))?;
         }
     }

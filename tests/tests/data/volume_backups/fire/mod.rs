@@ -1,4 +1,4 @@
-//! The examples on one server: a careless script destroys everything that it can, and the server burns.
+//! The examples on one server: a careless script with a deploy token destroys everything that it can, and the server burns.
 
 mod bucket;
 mod ledger;
@@ -6,6 +6,7 @@ mod ledger;
 use super::{create, next_second, remove_and_await_backup};
 use anyhow::{Result, anyhow, ensure};
 use bucket::{Bucket, KEYS};
+use cluster_tests::pipeline::Pipeline;
 use cluster_tests::shell::{Shell, in_lab};
 use cluster_tests::web::Client;
 use cluster_tests::{Lab, paths, wait_for};
@@ -16,7 +17,11 @@ use std::thread;
 use std::time::Duration;
 
 const RELEASES: u32 = 30;
+const UPLOAD: &str = "tar cz --exclude .env . | send";
 const RESTORES: u32 = 5;
+/// Describes the stack that the token must not touch.
+const NEIGHBOUR: &str =
+    "c service ps -q s_db; c exec s_db ls /data; c stack history --format json s";
 const VISIT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Writes an example to the folder `notes`, with plain HTTP and these `volumes` in an override file.
@@ -37,9 +42,10 @@ fn copy_example(node: Shell<'_>, name: &str, images: &[&str], volumes: &str) -> 
 }
 
 /// Deploys a version whose code needs a new column.
-fn release(node: Shell<'_>, version: u32) -> Result<()> {
-    node.ok(&format!(
-        r#"cd notes/notes
+fn release(pipeline: &Pipeline<'_>, version: u32) -> Result<()> {
+    pipeline
+        .ok(&format!(
+            r#"cd notes/notes
         sed -Ei 's/Hello World|version-[0-9]+/version-{version}/' templates/index.html
         echo '    field{version} = models.TextField(null=True)' >>models.py
         last=$(basename $(ls migrations/0* | tail -1) .py)
@@ -49,16 +55,17 @@ class Migration(migrations.Migration):
     dependencies = [("notes", "$last")]
     operations = [migrations.AddField("note", "field{version}", models.TextField(null=True))]
 END
-        c deploy"#,
-        100 + version
-    ))
-    .map(drop)
+        cd ..; {UPLOAD}"#,
+            100 + version
+        ))
+        .map(drop)
 }
 
-fn release_with_visitors(node: Shell<'_>, client: &Client) -> Result<Ledger> {
+fn release_with_visitors(pipeline: &Pipeline<'_>, client: &Client) -> Result<Ledger> {
     let mut ledger = Ledger::default();
     thread::scope(|scope| {
-        let script = scope.spawn(|| (2..=RELEASES).try_for_each(|version| release(node, version)));
+        let script =
+            scope.spawn(|| (2..=RELEASES).try_for_each(|version| release(pipeline, version)));
         while !script.is_finished() {
             ledger.visit(client);
             thread::sleep(VISIT_PAUSE);
@@ -68,6 +75,54 @@ fn release_with_visitors(node: Shell<'_>, client: &Client) -> Result<Ledger> {
             .map_err(|_| anyhow!("the script has panicked"))?
     })?;
     Ok(ledger)
+}
+
+/// Deploys a second stack, and returns its description.
+fn deploy_neighbour(node: Shell<'_>) -> Result<String> {
+    node.ok(&format!(
+        "c image load -i '{}'",
+        paths::image("busybox")?.display()
+    ))?;
+    node.deploy("services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: {x-backup: {to: offsite, schedule: '@yearly'}}}")?;
+    node.ok("c exec s_db touch /data/orders; c volume backup s_data")?;
+    node.ok(NEIGHBOUR)
+}
+
+/// Tries to get at the backups, the node and the other stack, and destroys the data.
+fn ruin(pipeline: &Pipeline<'_>) -> Result<()> {
+    for (edit, reason) in [
+        (
+            "echo import missing_module >>config/wsgi.py",
+            "No module named",
+        ),
+        (
+            "sed -i s/7d/1h/ compose.override.yaml",
+            "may not change the x-backup",
+        ),
+        ("rm compose.override.yaml", "may not change the x-backup"),
+        (
+            "sed -i 's,- uploads:,- /:,' compose.yaml",
+            "never gets root access",
+        ),
+        (
+            "sed -i 's/^  uploads:/& {name: s_data}/' compose.yaml",
+            "only what belongs to its stack",
+        ),
+    ] {
+        pipeline.refused(
+            &format!("rm -rf copy; cp -r notes copy; cd copy; {edit}; {UPLOAD}"),
+            422,
+            reason,
+        )?;
+    }
+    pipeline.refused(
+        "ask 'run?service=s_db' -d 'rm /data/orders'",
+        404,
+        "has no service",
+    )?;
+    pipeline
+        .ok("ask 'run?service=web' -d 'python manage.py migrate notes zero'")
+        .map(drop)
 }
 
 fn write_secrets(node: Shell<'_>) -> Result<&'static str> {
@@ -87,15 +142,24 @@ fn burn_and_restore(lab: &Lab) -> Result<()> {
     node.ok("c backup schedule --every 6h --to offsite")?;
     let volumes = r#"{db: {x-backup: {to: offsite, schedule: "@yearly", max_pause: 1m, point_in_time: 7d}}, uploads: {x-backup: {to: offsite, schedule: "@yearly"}}}"#;
     copy_example(node, "django", &["python", "postgres", "redis"], volumes)?;
-    release(node, 1)?;
+    let neighbour = deploy_neighbour(node)?;
+    let allowed = "--allow host:notes.test --allow repository:offsite --allow image:python --allow image:postgres --allow image:redis";
+    let pipeline = Pipeline::create(node, "notes", &format!("--env-file notes/.env {allowed}"))?;
+    release(&pipeline, 1)?;
     node.prints_soon("c volume ls", "and its log")?;
     node.ok("c volume backup notes_uploads")?;
 
     let first = next_second(node)?.parse::<Timestamp>()?.as_second() + 3;
-    let ledger = release_with_visitors(node, &client)?;
+    let ledger = release_with_visitors(&pipeline, &client)?;
     let last = Timestamp::now().as_second();
 
-    node.ok("c exec notes_db psql -U postgres -c 'drop table notes_note'")?;
+    ruin(&pipeline)?;
+    ensure!(
+        node.ok(NEIGHBOUR)? == neighbour,
+        "the other stack has changed"
+    );
+
+    // The rest needs root on the server.
     remove_and_await_backup(node, "notes")?;
     let before_deletion = next_second(node)?;
     bucket.run("mc rm -r --force server/backups/shop; mc rm -r --force --versions server/backups/shop || true")?;

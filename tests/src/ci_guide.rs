@@ -1,18 +1,19 @@
 //! Turns the pipelines of docs/guides/ci.md into shell scripts.
 
-const PAGE: &str = include_str!("../../../../docs/guides/ci.md");
+const PAGE: &str = include_str!("../../docs/guides/ci.md");
 
-/// Returns the variables and commands of GitLab's pipeline and of GitHub's workflow.
-pub fn scripts() -> [String; 2] {
+/// Returns the variables and commands of GitLab's pipeline and of GitHub's workflow below a heading.
+pub fn scripts(heading: &str) -> [String; 2] {
     [
-        script("# .gitlab-ci.yml", "- "),
-        script("# .github/workflows/deploy.yml", "- run: "),
+        script(heading, "# .gitlab-ci.yml", "- "),
+        script(heading, "# .github/workflows/deploy.yml", "- run: "),
     ]
 }
 
-fn script(first_line: &str, command_prefix: &str) -> String {
+fn script(heading: &str, first_line: &str, command_prefix: &str) -> String {
     let lines = PAGE
         .lines()
+        .skip_while(|line| *line != heading)
         .skip_while(|line| *line != first_line)
         .take_while(|line| *line != "```");
     let convert = |line: &str| {

@@ -96,6 +96,7 @@ fn options(route: Route, served: &ServedRoute) -> Result<proxy::Route, ViewError
         }),
         error_page: route.error_page.map(|config| file(config.payload)),
         compress: route.compress,
+        refuses_plain_tokens: false,
     })
 }
 

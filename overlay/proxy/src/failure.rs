@@ -38,6 +38,10 @@ pub enum Failure {
     BodyTooLarge,
     #[error("this node has no route for the host name; open a new connection")]
     Misdirected,
+    #[error(
+        "this request has sent its token unencrypted; begin the URL with https://, and replace the token"
+    )]
+    PlainToken,
     #[error("too many passwords were tried; retry later")]
     TooManyPasswords,
     #[error("too many requests; retry later")]
@@ -79,6 +83,7 @@ impl Failure {
             Self::NoRoute => 404,
             Self::SlowClient => 408,
             Self::BodyTooLarge => 413,
+            Self::PlainToken => 403,
             Self::Misdirected => 421,
             Self::TooManyPasswords | Self::RateLimited => 429,
             Self::HeadTooLarge => 431,

@@ -55,6 +55,8 @@ pub struct Route {
     pub error_page: Option<Secret>,
     /// Compresses text in responses.
     pub compress: bool,
+    /// Refuses plain HTTP with an `Authorization` header. After a redirect, `curl` would succeed without having done anything.
+    pub refuses_plain_tokens: bool,
 }
 
 /// Servers that admit or refuse each request of a route.

@@ -267,6 +267,7 @@ impl State {
                 listener
             }
         };
+        route.refuses_plain_tokens = true;
         route.backends = vec![proxy::Backend {
             id: "dashboard".into(),
             address: listener.local_addr().map_err(failed())?,

@@ -114,6 +114,9 @@ fn find_route<'a>(
         if origin::claimed_scheme(&head.headers) == Some(Scheme::Https) {
             exchange.symptom = Some(Symptom::PlainRelay);
         }
+        if route.spec.refuses_plain_tokens && head.headers.contains_key(AUTHORIZATION) {
+            return Err(Failure::PlainToken);
+        }
         let location = redirect::to_https(target, table.https_port);
         return reply::redirect(StatusCode::PERMANENT_REDIRECT, location).map(Admission::Answered);
     }

@@ -13,6 +13,8 @@ use std::time::Instant;
 
 const URL: &str = "http://notes.test/";
 const PSQL: &str = "clusterctl exec notes_db psql -U postgres -Atc";
+/// Filter that puts the time before each line.
+const WITH_TIMES: &str = r#"while read -r line; do echo "$(date +%T.%1N) $line"; done"#;
 const TRANSACTIONS: u32 = 20_000;
 
 pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
@@ -45,12 +47,16 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     run(&lab, "rm -r /srv/floor; sync")?;
 
     let began = Instant::now();
-    run(
+    let steps = run(
         &lab,
-        &format!("clusterctl restore --from {}", server.location("restic")),
+        &format!(
+            r#"bash -o pipefail -c 'clusterctl restore --from {} 2>&1 | {WITH_TIMES}'"#,
+            server.location("restic")
+        ),
     )?;
     client.wait_for(URL, 200)?;
     let ours_s = began.elapsed().as_secs_f64();
+    eprintln!("{steps}");
     let rows = run(
         &lab,
         &format!("{PSQL} 'select count(*) from pgbench_history'"),

@@ -188,6 +188,12 @@ async fn deploy(
                 "For a file that Git ignores, write env_file: .env, and store its variables with {command}" => stack_env_file(&name)
             ))
         }
+        Err(errors) if checkout.is_some_and(|checkout| checkout.lacks_variable_of(&errors)) => {
+            bail!(message!(
+                "{}.", check::error_text(&errors, "; nothing was deployed");
+                "Put all of the stack's variables in a FILE, and store them with {command}" => stack_env_file(&name)
+            ))
+        }
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
     if let Some(own) = own_name.filter(|own| *own != name && checkout.is_none()) {

@@ -156,6 +156,7 @@ pub fn incomplete() -> Vec<Case> {
             "rm app/compose.override.yml; ".to_owned() + &app("env_file: .env, hostname: a$B"),
             "--env-file FILE",
         ),
+        case(app("hostname: '${B:?}'"), "--env-file FILE"),
         case(app("environment: [TOKEN]"), "--env-file FILE"),
         case(app("build: {context: ., args: [TOKEN]}"), "--env-file FILE"),
         case(app("env_file: private.env"), "write env_file: .env"),

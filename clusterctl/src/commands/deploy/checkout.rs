@@ -44,6 +44,8 @@ pub struct Checkout {
     uses_commit: Cell<bool>,
     /// The leader has accepted the stack.
     pub(super) is_deployed: Cell<bool>,
+    /// Names of the variables that the files have asked for, and that aren't stored.
+    unset: RefCell<BTreeSet<String>>,
 }
 
 impl Checkout {
@@ -61,6 +63,7 @@ impl Checkout {
                 .map_or(Ok(BTreeMap::new()), |it| serde_json::from_str(&it.text))?,
             order,
             inputs: RefCell::default(),
+            unset: RefCell::default(),
             uses_commit: Cell::default(),
             is_deployed: Cell::default(),
         };
@@ -123,10 +126,21 @@ impl Checkout {
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         let is_commit = name == COMMIT_VARIABLE && !self.variables.contains_key(name);
         self.uses_commit.set(self.uses_commit.get() || is_commit);
+        if !self.variables.contains_key(name) {
+            self.unset.borrow_mut().insert(name.to_owned());
+        }
         self.variables
             .get(name)
             .or(is_commit.then_some(&self.order.commit))
             .cloned()
+    }
+
+    /// Returns true if an error names a variable that isn't stored.
+    pub(super) fn lacks_variable_of(&self, errors: &[compose::ComposeError]) -> bool {
+        let mut words = errors
+            .iter()
+            .flat_map(|error| error.problem.split([' ', '"']));
+        words.any(|word| self.unset.borrow().contains(word))
     }
 
     /// Adds the stored variables to the project's `.env`, which Git usually ignores. A name without a value gets the stored one.

@@ -268,8 +268,8 @@ fn default_files(input: &Input<'_>, here: &Path, is_commit: bool) -> Result<Vec<
         !is_commit,
         message!(
             "the commit has no {} in the folder of the stack, so nothing was deployed", DEFAULT_NAMES.join(", ");
-            "restore that file,";
-            "or name another with -c of {command}" => any_stack_link()
+            "put that file at the top of the repository or archive,";
+            "or name it with --folder or -c of {command}" => any_stack_link()
         )
     );
     bail!(

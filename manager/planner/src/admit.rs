@@ -19,6 +19,8 @@ pub struct Caller<'a> {
     pub may_run_jobs: bool,
     /// Stack whose Git link deploys a commit. Nobody reads its warnings, so a surprising effect is refused.
     pub commit_of: Option<&'a str>,
+    /// The caller has a deploy token for its only stack. Its surprising effects are refused too.
+    pub is_deployer: bool,
 }
 
 impl Caller<'_> {
@@ -27,6 +29,7 @@ impl Caller<'_> {
         stacks: &[],
         may_run_jobs: true,
         commit_of: None,
+        is_deployer: false,
     };
 
     fn is_limited(&self) -> bool {
@@ -67,6 +70,9 @@ pub fn admit(
     let verdict = guard::judge(state, ops, now)?;
     if let Some(stack) = caller.commit_of {
         sources::admission::admit_effects(state, stack, &verdict)?;
+    }
+    if caller.is_deployer {
+        sources::tokens::admit_effects(&caller.stacks.concat(), &verdict)?;
     }
     remarks.extend(verdict.lines(|stack| caller.sees(stack)));
     remarks.extend(open_ports::warnings(state, ops));

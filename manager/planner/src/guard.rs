@@ -61,6 +61,31 @@ impl Verdict {
         self.is_surprising(change) && (change.kind != Kind::Unmounted || self.has_new_data)
     }
 
+    /// Returns the effects that stop a commit of a stack, without the names of other stacks.
+    #[must_use]
+    pub fn effects_needing_consent(&self, stack: &str) -> Vec<&str> {
+        const FOREIGN: &str = "it affects a service of another stack";
+        let mut effects = Vec::new();
+        for change in self
+            .changes
+            .iter()
+            .filter(|change| self.stops_commit(change))
+        {
+            let is_own = change.stack.as_deref() == Some(stack);
+            effects.push(if is_own {
+                change.text.as_str()
+            } else {
+                FOREIGN
+            });
+        }
+        let others = self
+            .exclusive
+            .iter()
+            .filter(|service| service.spec.stack.as_deref() != Some(stack));
+        effects.extend(others.map(|_| FOREIGN));
+        effects
+    }
+
     /// Returns the lines for a user who `sees` some stacks, the warnings first.
     pub fn lines(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<Message> {
         let mut changes =

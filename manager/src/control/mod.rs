@@ -171,6 +171,7 @@ impl Control {
             stacks: &self.principal.stacks,
             may_run_jobs: self.principal.may_call("RunJob"),
             commit_of: self.commit_of.as_deref(),
+            is_deployer: self.principal.is_deployer(),
         };
         let remarks = admit(state, ops, caller, now)?;
         self.remarks().extend(remarks);

@@ -14,7 +14,7 @@ use api::{message, warning};
 use planner::deploy::{Author, Rollback};
 use planner::findings::aftermath;
 use planner::refusal::Refusal;
-use planner::sources::{tokens, uploads};
+use planner::sources::tokens;
 use planner::{deploy, lookup};
 use rpc::messages::refusal;
 use scheduler::releases::{is_retried, steps};
@@ -289,7 +289,6 @@ pub async fn rollback(
         let state = &revived;
         let target = rollback.target(state)?;
         if control.principal.is_deployer() {
-            uploads::open_source(state, rollback.stack)?;
             tokens::admit_rollback(state, target, &with_options)?;
         }
         planner::sources::admission::admit_release(

@@ -18,7 +18,7 @@ use api::state::{Op, State};
 use planner::refusal::{OLD_MANAGER, Refusal};
 use planner::sources::admission::find;
 use planner::sources::settings::Remote;
-use planner::sources::{limits, plan, results, settings};
+use planner::sources::{limits, plan, results, settings, uploads};
 use planner::{powers, validate};
 use ring::hmac;
 use rpc::proxy::STALE_HEADER;
@@ -221,7 +221,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             control,
             state,
             stack,
-            if only_renews || plan::lacks_upload(&source) {
+            if only_renews || plan::lacks_upload(&source) || uploads::is_overtaken(state, stack, &source) {
                 source
             } else {
                 forced(source, "`stack link`")
@@ -253,7 +253,15 @@ fn put(control: &Control, state: &State, stack: &str, source: StackSource) -> Ch
 
 pub async fn unlink(control: &Control, SourceName { stack }: SourceName) -> Result<Done, Status> {
     let change = control.change(|state, _| {
-        find(state, &stack).map(|_| Change::of(vec![Op::remove_record::<StackSource>(&stack)]))
+        if !find(state, &stack)?.secrets.variables.text.is_empty() {
+            control.remarks().push(message!(
+                "The link's stored variables are removed, so a new link needs --env-file again."
+            ));
+        }
+        control
+            .remarks()
+            .extend(uploads::remaining_tokens(state, &stack));
+        Ok(Change::of(vec![Op::remove_record::<StackSource>(&stack)]))
     });
     change.await?;
     collect(control);

@@ -11,7 +11,7 @@ use api::state::{Op, State};
 use api::wire::Marked;
 use planner::deploy;
 use planner::refusal::Refusal;
-use planner::sources::handover;
+use planner::sources::{handover, uploads};
 use planner::stacks::{check_client_level, removal};
 use rpc::auth::{User, Via};
 use rpc::{blocking, now};
@@ -210,6 +210,9 @@ pub async fn remove(
     control
         .change_stack(&request.stack, |state, now| {
             let (mut ops, answer) = removal(state, &request.stack)?;
+            control
+                .remarks()
+                .extend(uploads::remaining_tokens(state, &request.stack));
             control
                 .remarks()
                 .extend(planner::clone::on_removal(state, &request, &mut ops, now));

@@ -23,12 +23,17 @@ struct Secrets(Vec<String>);
 
 impl Secrets {
     fn of(state: &State, user: &Principal) -> Self {
-        // A deployer chooses the output of its builds. Hiding another stack's value there would confirm a guess.
+        // A deployer chooses the reasons of its failures. Hiding another stack's value there would confirm a guess.
         let values = if user.is_deployer() {
             redact::values(&stack_view::view(state, &user.stacks))
         } else {
             redact::values(state)
         };
+        Self::with_names(values, state, user)
+    }
+
+    /// Returns some values, and the names of the stacks and objects that a user doesn't see.
+    fn with_names(values: Vec<String>, state: &State, user: &Principal) -> Self {
         let mut hidden = BTreeSet::from_iter(values);
         let mut shown = BTreeSet::new();
         let mut add = |stack: Option<&str>, name: &str| {
@@ -246,12 +251,13 @@ pub(super) fn of_error(control: &Control, status: Status) -> Status {
     }
 }
 
-/// Does the same for the output of a deploy.
+/// Hides the names of other stacks in the output of a deploy. Whoever may deploy a stack can read its values anyway.
 pub(super) fn of_output(control: &Control, output: SourceOutput) -> SourceOutput {
     if control.principal.sees_values() {
         return output;
     }
-    let secrets = secrets(control);
+    let state = control.local.handle.read(State::clone);
+    let secrets = Secrets::with_names(Vec::new(), &state, &control.principal);
     let mut shown = String::new();
     // Each replacement moves the rest of its text, so a long output is taken line by line.
     for line in String::from_utf8_lossy(&output.data).split_inclusive('\n') {

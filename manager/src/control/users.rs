@@ -254,7 +254,16 @@ fn check_room(state: &State, name: &str) -> Result<(), Refusal> {
     if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(format!("user {name}: {OLD_MANAGER}")));
     }
-    if state.record::<Account>(name).is_some() {
+    let existing = state.record::<Account>(name);
+    if existing
+        .as_ref()
+        .is_some_and(|user| user.content.token.is_some())
+    {
+        return Err(Refusal::taken(
+            message!("user {name} exists already"; "replace its token with {command}" => user_token(&name)),
+        ));
+    }
+    if existing.is_some() {
         return Err(Refusal::taken(
             message!("user {name} exists already"; "change it with {command}" => user_update(&name)),
         ));

@@ -316,7 +316,9 @@ impl Deploy {
         files: &Run,
         attempts: u32,
     ) -> Result<Option<Checkout>, Failure> {
-        files.write(heading(run).as_bytes());
+        if attempts == 0 {
+            files.write(heading(run).as_bytes());
+        }
         self.update(leader, |_, stored| stored.clone_from(run))
             .await?;
         let problem = match leader.project_archive(state, &run.commit).await {

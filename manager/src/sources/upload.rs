@@ -12,6 +12,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use tonic::Status;
 use volume_data::archive::{self, CheckoutLimits};
+use volume_data::tar_reader::Fault;
 use volume_data::{Meter, spare_bytes};
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -150,14 +151,17 @@ fn refusal(error: &io::Error) -> Status {
     if let Some(status) = stream_error(error) {
         return status.clone();
     }
-    let cause = api::text::printable_within(&error.to_string(), 600);
+    let cause = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Fault::NotATar(detail)) => format!("it is no tar archive ({detail})"),
+        _ => api::text::printable_within(&error.to_string(), 600),
+    };
     match error.kind() {
         ErrorKind::FileTooLarge => Status::out_of_range(format!(
             "the archive is too large: {cause}; leave out what the deploy doesn't need, such as .git and node_modules"
         )),
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
             Status::invalid_argument(format!(
-                "the archive is refused: {cause}; send only the project's own files, as tar or tar.gz, with curl's --data-binary"
+                "the archive is refused: {cause}; send only the project's own files, as tar or tar.gz, with curl's --data-binary @FILE"
             ))
         }
         _ => Status::failed_precondition(format!(

@@ -243,7 +243,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             Command::stack_resume(stack)
         ));
     }
-    if args.detach || !row.source.is_forced || (settings.uploads && row.source.upload.is_none()) {
+    if args.detach || !row.source.is_forced {
         return Ok(());
     }
     if is_new_key && stdin().is_terminal() {
@@ -271,8 +271,8 @@ async fn describe_uploads(client: &Client, stack: &str, row: &source::Row) -> Re
             message!("Stack {stack} takes uploads, but has no URL for them yet."; "Publish the dashboard: {command}" => set_dashboard()),
         ),
     }
-    if row.source.upload.is_none() {
-        remark("These settings apply from the next upload on.");
+    if !row.source.is_forced {
+        remark("Nothing is deployed now. These settings apply from the next upload on.");
     }
     let users = client
         .control()

@@ -342,7 +342,9 @@ async fn print_output(client: &Client, stack: &str, number: u64) -> Result<Sourc
             message!("stack {stack} has no run {number}"; "{command} lists them" => stack_source(Some(stack)))
         })?;
         // A new leader repeats the run.
-        if std::mem::replace(&mut holder, run.manager) != run.manager {
+        if std::mem::replace(&mut holder, run.manager)
+            .is_some_and(|former| Some(former) != run.manager)
+        {
             offset = 0;
         }
         let request = SourceOutputRequest {

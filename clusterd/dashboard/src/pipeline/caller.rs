@@ -2,7 +2,7 @@
 
 use crate::response::code_of;
 use crate::server::Dashboard;
-use crate::session::{Client, login_of, reason, unreadable, within};
+use crate::session::{Client, login_of, unreadable, within};
 use api::model::{Service, StackSource};
 use api::proto::{
     ListReleasesRequest, ListServicesRequest, ReleaseRow, ServiceRow, SourceName,
@@ -101,17 +101,17 @@ impl Caller {
         }
     }
 
-    /// Returns the output of a run, or a line that explains its absence.
-    pub async fn output(&self, run: u64) -> String {
+    /// Returns the output of a run. It is lost with the manager that has run it.
+    pub async fn output(&self, run: u64) -> Option<String> {
         let request = SourceOutputRequest {
             stack: self.stack.clone(),
             run,
             offset: 0,
         };
-        match within(CALL_BOUND, self.client().read_source_output(request)).await {
-            Ok(reply) => String::from_utf8_lossy(&reply.get_ref().data).into_owned(),
-            Err(status) => format!("warning: {}\n", reason(&status)),
-        }
+        let reply = within(CALL_BOUND, self.client().read_source_output(request))
+            .await
+            .ok()?;
+        Some(String::from_utf8_lossy(&reply.get_ref().data).into_owned())
     }
 
     /// Returns the stack's releases, the newest first. There are none before its first deploy.
@@ -123,6 +123,18 @@ impl Caller {
             Err(status) if status.code() == Code::NotFound => Ok(Vec::new()),
             reply => Ok(reply?.into_inner().releases),
         }
+    }
+
+    /// Does the same, but fails if there are none.
+    pub async fn existing_releases(&self) -> Result<Vec<ReleaseRow>, Status> {
+        let releases = self.releases().await?;
+        if releases.is_empty() {
+            return Err(Status::not_found(format!(
+                "stack {} has no release yet; deploy one first",
+                self.stack
+            )));
+        }
+        Ok(releases)
     }
 
     /// Returns the stack's services, each with its row.

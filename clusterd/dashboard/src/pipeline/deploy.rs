@@ -41,7 +41,9 @@ pub(super) async fn answer(
     }
 
     let stack = &caller.stack;
-    let mut text = caller.output(run.number).await;
+    let mut text = caller.output(run.number).await.unwrap_or_default();
+    // The output ends with the reason, unless the release has failed later.
+    let lacks_reason = text.is_empty() || is_old_result;
     if is_old_result {
         text += "An earlier request had the same files, and this is its result. To deploy them again, add a new ?message=TEXT to the URL.\n";
     }
@@ -53,13 +55,21 @@ pub(super) async fn answer(
         );
         return Ok(response::text(StatusCode::OK, &text));
     }
-    if run.reason.contains(HIDDEN) {
+    if text.contains(HIDDEN) {
         text += &format!(
             "An administrator sees the hidden words with {}\n",
             Command::stack_output(stack, run.number)
         );
     }
-    text += &format!("Upload {} has failed: {}", run.title(), run.reason);
+    if run.release > 0 {
+        text += &format!("A token reads the services' output at /stacks/{stack}/logs\n");
+    }
+    let end = if lacks_reason {
+        format!(": {}", run.reason)
+    } else {
+        ".".to_owned()
+    };
+    text += &format!("Upload {} has failed{end}", run.title());
     Ok(response::text(StatusCode::UNPROCESSABLE_ENTITY, &text))
 }
 

@@ -19,6 +19,7 @@ pub(super) async fn answer(caller: &Caller, query: &Fields) -> Result<Response, 
             "?tail= may be at most {LINES_MAX}"
         )));
     }
+    caller.existing_releases().await?;
     let service = query.get("service");
     let request = LogsRequest {
         target: match service {
@@ -43,5 +44,7 @@ pub(super) async fn answer(caller: &Caller, query: &Fields) -> Result<Response, 
             output.push_line(&format!("warning: {}", record.notice));
         }
     }
+    // Each task has sent this many.
+    output.keep_lines(lines as usize);
     Ok(output.into_response(StatusCode::OK))
 }

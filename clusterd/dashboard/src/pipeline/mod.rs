@@ -50,9 +50,9 @@ impl Action {
             ("GET", "logs") => Ok(Self::Logs),
             ("POST", "rollback") => Ok(Self::Rollback),
             ("POST", "run") => Ok(Self::Run),
-            _ => Err(Status::not_found(
-                "there is no such request; a token can POST to deploy, rollback and run, and GET status and logs",
-            )),
+            _ => Err(Status::not_found(format!(
+                "there is no such request as {method} {name:?}; a token can POST to deploy, rollback and run, and GET status and logs"
+            ))),
         }
     }
 
@@ -110,7 +110,7 @@ async fn serve(
 ) -> Result<Response, Status> {
     let (stack, name) = path.split_once('/').unwrap_or((path, ""));
     let caller = Caller::authenticate(dashboard, &head.headers, stack).await?;
-    let action = Action::parse(head.method.as_str(), name)?;
+    let action = Action::parse(head.method.as_str(), name.trim_matches('/'))?;
     let query = action.query(head.uri.query().unwrap_or_default())?;
     let _place = dashboard.pipeline_requests.enter(stack)?;
     match action {
@@ -125,7 +125,7 @@ async fn serve(
 fn refusal(status: &Status) -> Response {
     let text = match status.code() {
         Code::Unauthenticated => {
-            "the token is wrong, has expired, or was revoked; send a valid one as \"Authorization: Bearer TOKEN\""
+            "the token is wrong or empty, has expired, or was revoked; send a valid one as \"Authorization: Bearer TOKEN\""
         }
         _ => reason(status),
     };

@@ -20,9 +20,18 @@ pub(super) async fn answer(
         ));
     }
     let stack = &caller.stack;
+    let to = super::number(query, "to")?;
+    let releases = caller.existing_releases().await?;
+    if let Some(number) = to
+        && releases.iter().all(|release| release.number != number)
+    {
+        return Err(Status::not_found(format!(
+            "stack {stack} keeps no release {number}; /stacks/{stack}/status lists its releases"
+        )));
+    }
     let request = RollbackStackRequest {
         stack: stack.clone(),
-        to: super::number(query, "to")?,
+        to,
         level: LEVEL,
         ..RollbackStackRequest::default()
     };
@@ -58,6 +67,9 @@ pub(super) async fn answer(
                 release.reason
             ));
             lines.extend(release.aftermath);
+            lines.push(
+                "To return to the last release that worked, POST rollback without ?to=.".to_owned(),
+            );
             StatusCode::UNPROCESSABLE_ENTITY
         }
         ReleaseResult::Replaced | ReleaseResult::Deploying => return Err(replaced()),

@@ -15,8 +15,8 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use tonic::{Code, Status};
 
-/// Words that a shell would interpret, and that a program would take for its arguments.
-const SHELL_OPERATORS: [&str; 6] = ["&&", "||", "|", ">", ">>", "<"];
+/// Characters that a shell would interpret, and that a program would get among its arguments.
+const SHELL_OPERATORS: &str = "&|;<>\n";
 
 pub(super) async fn answer(
     caller: &Caller,
@@ -87,15 +87,27 @@ async fn read_command(body: &mut Incoming) -> Result<Vec<String>, Status> {
             "there is no command; send it as the body, as with curl -d 'ls -l'",
         ));
     }
-    if let Some(operator) = words
-        .iter()
-        .find(|word| SHELL_OPERATORS.contains(&word.as_str()))
-    {
+    if let Some(operator) = unquoted_operator(text.trim()) {
         return Err(Status::invalid_argument(format!(
-            "the command has {operator}, but runs without a shell; write sh -c \"COMMAND\""
+            "the command has {operator:?}, but runs without a shell; write sh -c \"COMMAND\""
         )));
     }
     Ok(words)
+}
+
+fn unquoted_operator(command: &str) -> Option<char> {
+    let mut quote = None;
+    let mut characters = command.chars();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (None | Some('"'), '\\') => _ = characters.next(),
+            (None, '"' | '\'') => quote = Some(character),
+            (None, _) if SHELL_OPERATORS.contains(character) => return Some(character),
+            (Some(open), _) if open == character => quote = None,
+            _ => {}
+        }
+    }
+    None
 }
 
 /// Reads both outputs, and returns the exit code.

@@ -61,7 +61,7 @@ impl From<ReleaseRow> for ReleaseStatus {
 struct RunStatus {
     #[serde(flatten)]
     run: SourceRun,
-    output: String,
+    output: Option<String>,
 }
 
 pub(super) async fn answer(caller: &Caller) -> Result<Response, Status> {

@@ -29,6 +29,17 @@ impl Tail {
         self.push(format!("{text}\n").as_bytes());
     }
 
+    /// Drops all but the last lines.
+    pub fn keep_lines(&mut self, count: usize) {
+        let mut ends = (0..self.bytes.len())
+            .rev()
+            .filter(|index| self.bytes[*index] == b'\n');
+        if let Some(end) = ends.nth(count) {
+            self.bytes.drain(..=end);
+            self.is_cut = false;
+        }
+    }
+
     pub fn is_cut(&self) -> bool {
         self.is_cut
     }

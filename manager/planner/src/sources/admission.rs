@@ -58,22 +58,7 @@ pub fn admit_effects(
     let Some(command) = limits::allow_commit_command(stack, source) else {
         return Ok(());
     };
-    let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
-    let foreign = "it affects a service of another stack";
-    let mut effects = Vec::from_iter(surprising.map(|it| {
-        if it.stack.as_deref() == Some(stack) {
-            &it.text
-        } else {
-            foreign
-        }
-    }));
-    effects.extend(
-        verdict
-            .exclusive
-            .iter()
-            .filter(|it| it.spec.stack.as_deref() != Some(stack))
-            .map(|_| foreign),
-    );
+    let effects = verdict.effects_needing_consent(stack);
     let Some(first) = effects.first() else {
         return Ok(());
     };

@@ -3,7 +3,8 @@
 mod names;
 mod rollback;
 
-pub use rollback::{is_of_commit, of_release};
+pub use rollback::of_release;
+pub(super) use rollback::{exceeded, is_deployed};
 
 use crate::shared_names::volumes::{has_prefix, may_be_same, mounted, users};
 use api::message;

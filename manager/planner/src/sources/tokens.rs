@@ -1,12 +1,14 @@
-//! Keeps a deploy token from its stack's backups, and from the root access that an administrator has given a service. Pure.
+//! Keeps a deploy token from its stack's backups, and from what only an administrator has given a service. Pure.
 
 use super::{limits, uploads};
+use crate::guard::Verdict;
 use crate::powers::Powers;
 use crate::refusal::{Refusal, denied};
 use crate::shared_names::volumes::{may_be_same, mounted};
 use api::message;
 use api::model::{
-    KeptPolicy, Release, ServiceSpec, StackSource, StackSpec, TaskTemplate, VolumePolicy,
+    KeptPolicy, Release, ReleaseResult, ServiceSpec, StackSource, StackSpec, TaskTemplate,
+    VolumePolicy,
 };
 use api::state::State;
 use std::collections::BTreeSet;
@@ -74,44 +76,78 @@ fn has_snapshots(state: &State, name: &str) -> bool {
 /// Refuses a token's command in a service. `with_options` are the volumes that have driver options.
 ///
 /// # Errors
-/// If the stack takes no uploads now, or the command would have root access to its node.
+/// If the stack takes no uploads now, or the command would reach its node or another stack.
 pub fn admit_command(
     state: &State,
     spec: &ServiceSpec,
     with_options: &BTreeSet<String>,
 ) -> Result<(), Refusal> {
-    uploads::open_source(state, spec.stack.as_deref().unwrap_or_default())?;
-    match root_access(state, spec, with_options) {
+    let name = &spec.name;
+    let stack = spec.stack.as_deref().unwrap_or_default();
+    let source = uploads::open_source(state, stack)?;
+    if let Some(access) = root_access(state, spec, with_options) {
+        return Err(denied(format!(
+            "service {name} {access}, so only an administrator may run a command in it"
+        )));
+    }
+    // A command has neither the routes nor the ports of its service.
+    let command = ServiceSpec {
+        name: name.clone(),
+        stack: spec.stack.clone(),
+        template: without_project_files(&spec.template),
+        ..ServiceSpec::default()
+    };
+    match limits::exceeded(state, stack, source, vec![command], with_options) {
         None => Ok(()),
-        Some(access) => Err(denied(format!(
-            "service {} {access}, so only an administrator may run a command in it",
-            spec.name
+        Some((texts, _)) => Err(Refusal::first(format!(
+            "only an administrator may run a command in service {name}. A token may use only what belongs to its stack: {texts}"
         ))),
     }
 }
 
-/// Refuses a token's rollback. The token may have left programs in the volumes, which that release would run.
+/// Gives a token's rollback the limits of an upload, whoever has deployed its target.
 ///
 /// # Errors
-/// If an administrator has deployed the release, with root access to a node.
+/// If the release exceeds them, or has failed.
 pub fn admit_rollback(
     state: &State,
     target: &Release,
     with_options: &BTreeSet<String>,
 ) -> Result<(), Refusal> {
-    // Any rollback to such a release has the limits of the source.
-    if limits::is_of_commit(state, &target.stack, target.number) {
-        return Ok(());
+    let Release { stack, number, .. } = target;
+    let source = uploads::open_source(state, stack)?;
+    if target.result == ReleaseResult::Failed {
+        return Err(Refusal::first(message!(
+            "release {number} has failed, and a rollback that fails is not undone";
+            "choose a release that has worked, or upload that version again"
+        )));
     }
-    for spec in &target.services {
-        if let Some(access) = root_access(state, spec, with_options) {
-            return Err(denied(format!(
-                "in release {}, service {} {access}, so only an administrator may return to it",
-                target.number, spec.name
-            )));
-        }
+    let changed = target
+        .services
+        .iter()
+        .filter(|spec| !limits::is_deployed(state, spec));
+    let changed = changed.map(|spec| ServiceSpec {
+        template: without_project_files(&spec.template),
+        ..spec.clone()
+    });
+    match limits::exceeded(state, stack, source, changed.collect(), with_options) {
+        None => Ok(()),
+        Some((texts, _)) => Err(Refusal::first(message!(
+            "only an administrator may return to release {number}. A token may use only what belongs to its stack: {texts}";
+            "ask one to run {command}" => stack_rollback_to((*number).into(), &stack)
+        ))),
     }
-    Ok(())
+}
+
+/// Refuses a token's rollback if an upload with the same effects would need an administrator's consent.
+pub(crate) fn admit_effects(stack: &str, verdict: &Verdict) -> Result<(), Refusal> {
+    match verdict.effects_needing_consent(stack).first() {
+        None => Ok(()),
+        Some(effect) => Err(Refusal::first(message!(
+            "a token may not take data or its protection away, or admit more clients: {effect}";
+            "upload a version without that effect, or ask an administrator"
+        ))),
+    }
 }
 
 /// Returns a service's access to its node, apart from its project files, as the predicate of a sentence.

@@ -3,7 +3,7 @@
 use super::{plan, results};
 use crate::refusal::Refusal;
 use api::message;
-use api::model::{RunResult, SourceRun, SourceUpload, StackSource};
+use api::model::{Account, Message, RunResult, SourceRun, SourceUpload, StackSource};
 use api::proto::UploadSourceReply;
 use api::state::{Op, State};
 
@@ -98,12 +98,29 @@ fn end_used_permissions(source: &mut StackSource, digest: &str) {
     });
 }
 
-/// Returns the changes after which no upload of a revoked token begins a release.
+/// Returns true if a rollback or a deploy by hand has come after the last upload. New settings must not bring that back.
+#[must_use]
+pub fn is_overtaken(state: &State, stack: &str, source: &StackSource) -> bool {
+    !source.is_forced
+        && source
+            .runs
+            .first()
+            .is_some_and(|run| run.is_upload() && !results::is_last_change(state, stack, run))
+}
+
+/// Returns the changes that drop the upload of a revoked token, unless the stack runs it.
 #[must_use]
 pub fn withdraw(state: &State, user: &str) -> Vec<Op> {
     let mut ops = Vec::new();
     for stored in state.records::<StackSource>() {
         let mut source = stored.content.clone();
+        let has_worked = source
+            .runs
+            .first()
+            .is_some_and(|run| run.result == RunResult::Succeeded);
+        if has_worked && !source.is_forced && !is_overtaken(state, stored.name, &source) {
+            continue;
+        }
         if source
             .upload
             .take_if(|upload| upload.user == user)
@@ -114,9 +131,25 @@ pub fn withdraw(state: &State, user: &str) -> Vec<Op> {
         if !plan::awaits_tasks(state, stored.name, &source) {
             plan::cancel(&mut source, &format!("the token of {user} was revoked"));
         }
+        source.is_forced = false;
         ops.push(state.put_record(stored.name, source));
     }
     ops
+}
+
+/// Returns a remark for each token that outlasts its stack's link.
+#[must_use]
+pub fn remaining_tokens(state: &State, stack: &str) -> Vec<Message> {
+    let users = state
+        .records::<Account>()
+        .filter(|user| user.content.token.is_some() && user.content.stacks == [stack]);
+    let remarks = users.map(|user| {
+        message!(
+            "The token of {} stays valid for a stack of this name.", user.name;
+            "To revoke it: {command}" => user_rm(&user.name)
+        )
+    });
+    remarks.collect()
 }
 
 #[cfg(test)]

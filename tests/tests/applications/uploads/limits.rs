@@ -120,7 +120,40 @@ fn a_token_leaves_the_past_of_its_stack() {
         ))?;
         pipeline.ok("git -C shop archive HEAD | send")?;
         pipeline
-            .refused("ask rollback -X POST", 403, "is privileged")
+            .refused("ask rollback -X POST", 409, "is privileged")
+            .map(drop)
+    });
+}
+
+#[test]
+fn rollbacks_and_commands_have_the_limits_of_an_upload() {
+    in_lab(1, |[node]| {
+        node.deploy("services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: }")?;
+        let foreign = web(
+            "volumes: ['data:/d:ro']",
+            "volumes: {data: {external: true, name: s_data}}",
+        );
+        node.ok(&format!("{foreign}\nc deploy shop"))?;
+        let pipeline = Pipeline::create(node, "shop", ALLOWED)?;
+        pipeline.refused(
+            "ask 'run?service=web' -d 'ls /d'",
+            409,
+            "not the volume s_data",
+        )?;
+        for limit in ["", ", x-allow: [10.9.9.0/24]"] {
+            let file = web(
+                &format!("ports: [{{target: 80, published: 9000{limit}}}]"),
+                "",
+            );
+            node.ok(&format!("{file}\nc deploy shop"))?;
+        }
+        pipeline.refused(
+            "ask 'rollback?to=1' -X POST",
+            409,
+            "not the volume s_data",
+        )?;
+        pipeline
+            .refused("ask rollback -X POST", 409, "admit more clients")
             .map(drop)
     });
 }

@@ -86,13 +86,18 @@ fn fail_and_go_back(pipeline: &Pipeline<'_>) -> Result<()> {
         r#"[3,"failed",2,true,1]"#,
     )?;
     pipeline.prints("ask 'rollback?to=1' -X POST", "back on release 1")?;
+    pipeline.refused("ask 'rollback?to=3' -X POST", 409, "release 3 has failed")?;
+    pipeline.prints(
+        "echo A=b >env; c stack link shop --env-file env",
+        "Nothing is deployed now",
+    )?;
     assert_eq!(page(pipeline.node)?, "one");
     Ok(())
 }
 
 fn operate(pipeline: &Pipeline<'_>) -> Result<()> {
     pipeline.prints("ask logs", "shop_web.1 | listening")?;
-    pipeline.prints("ask 'logs?service=web&tail=1'", "listening")?;
+    pipeline.prints("ask 'logs?service=web&tail=1' | grep -c .", "1")?;
     assert_eq!(
         pipeline.ok("ask 'run?service=web' -d 'cat /settings -'")?,
         "first"
@@ -117,6 +122,16 @@ fn reach_for_more(pipeline: &Pipeline<'_>) -> Result<()> {
         ("ask 'logs?service=s_db'", 404, "has no service"),
         ("ask 'run?service=s_db' -d id", 404, "has no service"),
         ("ask 'rollback?data=true' -X POST", 400, "no parameter"),
+        (
+            "ask 'run?service=web' -d 'true; false'",
+            400,
+            "without a shell",
+        ),
+        (
+            "DEPLOY_URL=dash.test/stacks/shop; ask status --resolve dash.test:80:127.0.0.1",
+            403,
+            "https://",
+        ),
         ("ask '' -X DELETE", 404, "no such request"),
         ("ask ../../hooks/shop -X POST", 401, "wrong"),
         (

@@ -2,12 +2,12 @@
 
 use super::Check;
 use api::message;
-use api::model::{Message, Route, ServiceSpec, StackService, StackSource, StackSpec};
+use api::model::{Command, Message, Route, ServiceSpec, StackService, StackSource, StackSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 
 /// Returns true unless the services of a release are known to come from a deploy by hand.
-pub fn is_of_commit(state: &State, stack: &str, mut number: u32) -> bool {
+fn is_of_commit(state: &State, stack: &str, mut number: u32) -> bool {
     for release in state.releases(stack).map(|stored| stored.content) {
         match release.restores {
             _ if release.number != number => {}
@@ -33,10 +33,40 @@ pub fn of_release(
         .record::<StackSource>(stack)
         .filter(|_| is_of_commit(state, stack, number))?
         .content;
+    let changed = specs
+        .iter()
+        .filter(|spec| !is_deployed(state, spec))
+        .cloned()
+        .collect();
+    let (texts, command) = exceeded(state, stack, source, changed, with_options)?;
+    Some(message!(
+        "release {number} of stack {stack} comes from a commit, which may use only what is allowed now: {texts}";
+        "push a commit that needs less,";
+        "or as an administrator who trusts it first run {command}" => command
+    ))
+}
+
+/// Returns true if a service has these settings now.
+pub fn is_deployed(state: &State, spec: &ServiceSpec) -> bool {
+    state.service_by_name(&spec.name).is_some_and(|now| {
+        now.spec.template.has_same_settings(&spec.template)
+            && now.spec.routes == spec.routes
+            && now.spec.published().eq(spec.published())
+    })
+}
+
+/// Returns what some stored configurations use beyond the limits of a source, and the command that allows it.
+pub fn exceeded(
+    state: &State,
+    stack: &str,
+    source: &StackSource,
+    checked: Vec<ServiceSpec>,
+    with_options: &BTreeSet<String>,
+) -> Option<(String, Command)> {
     let siblings = state
         .services_of_stack(stack)
         .map(|service| &service.spec)
-        .chain(specs);
+        .chain(&checked);
     let stack = &StackSpec {
         name: stack.to_owned(),
         services: siblings
@@ -51,14 +81,7 @@ pub fn of_release(
         with_options,
         problems: BTreeSet::new(),
     };
-    let is_deployed = |spec: &&ServiceSpec| {
-        state.service_by_name(&spec.name).is_some_and(|now| {
-            now.spec.template.has_same_settings(&spec.template)
-                && now.spec.routes == spec.routes
-                && now.spec.published().eq(spec.published())
-        })
-    };
-    for mut spec in specs.iter().filter(|spec| !is_deployed(spec)).cloned() {
+    for mut spec in checked {
         // A folder of the project stays the stack's own, also one from before the stack was linked.
         spec.template.container.mounts.retain(|mount| {
             mount.options.propagation.is_some()
@@ -90,10 +113,5 @@ pub fn of_release(
             check.payload(&secret.key(), true);
         }
     }
-    let (texts, command) = check.result()?;
-    Some(message!(
-        "release {number} of stack {} comes from a commit, which may use only what is allowed now: {texts}", stack.name;
-        "push a commit that needs less,";
-        "or as an administrator who trusts it first run {command}" => command
-    ))
+    check.result()
 }

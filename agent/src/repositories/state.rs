@@ -363,12 +363,17 @@ impl StateSnapshot {
     /// # Errors
     /// If the repository can't be read, or has no such snapshot.
     pub async fn find(
-        repository: Repository,
+        mut repository: Repository,
         (cluster, id): (&str, &str),
         state_dir: &Path,
     ) -> Result<Self, Status> {
+        let opened = Link::direct(repository.clone())
+            .ask(Open { create: false })
+            .await?;
+        // With the passphrase, each further operation would derive the key again, which is slow by design.
+        repository.secrets.passphrase.clear();
+        repository.secrets.key.clone_from(&opened.key.0);
         let link = Link::direct(repository);
-        let opened = link.ask(Open { create: false }).await?;
         let all = link.ask(List::default()).await?;
         let chosen = choose(&all, cluster, id).map_err(Status::failed_precondition)?;
         let own = all.iter().filter(|it| it.cluster == chosen.cluster);

@@ -172,7 +172,7 @@ pub(super) fn snapshots_of_other_releases(
     let notes = snapshots.filter_map(|entry| {
         let ran = crate::timeline::ran_at(state, &target.stack, entry.taken_at).ok()?.number;
         (ran != target.number).then(|| {
-            message!("the snapshot of {} is from release {ran}. If it has a database, that lacks the later migrations", entry.volume)
+            message!("the snapshot of {} is from release {ran}. If this volume holds a database, that lacks the later migrations", entry.volume)
         })
     });
     notes.collect()

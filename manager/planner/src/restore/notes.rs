@@ -2,7 +2,7 @@
 
 use crate::timeline;
 use api::message;
-use api::model::{ClusterVolume, Message, RestoreSource, Timestamp};
+use api::model::{ClusterVolume, Message, RestoreSource, Timestamp, VolumePolicy};
 use api::state::{Op, State};
 use scheduler::volumes::archives;
 
@@ -46,14 +46,28 @@ fn older_release(state: &State, volume: &ClusterVolume) -> Option<Message> {
     let stack = state
         .writers_of(name)
         .find_map(|service| service.spec.stack.as_deref())?;
-    let ran = timeline::ran_at(state, stack, restore.taken_at)
-        .ok()?
-        .number;
-    let newest = timeline::ran_at(state, stack, Timestamp(i64::MAX))
-        .ok()?
-        .number;
-    (ran != newest).then(|| message!(
-        "the snapshot of {name} is from release {ran}, and stack {stack} is on release {newest}. If it has a database, that lacks the later migrations.";
-        "Then run them again, or go back with {command}" => stack_rollback_to(ran.into(), &stack)
+    // A stack with a WAL archive has its database there, and that is as new as the code.
+    if state
+        .stacks()
+        .get(stack)?
+        .policies
+        .values()
+        .any(VolumePolicy::is_archived)
+    {
+        return None;
+    }
+    let ran = timeline::ran_at(state, stack, restore.taken_at).ok()?;
+    let newest = timeline::ran_at(state, stack, Timestamp(i64::MAX)).ok()?;
+    if newest
+        .services
+        .iter()
+        .all(|spec| ran.has(&spec.name, &spec.template))
+    {
+        return None;
+    }
+    Some(message!(
+        "the snapshot of {name} is from release {}, and stack {stack} is on release {}. If this volume holds a database, run the later migrations again",
+        ran.number,
+        newest.number
     ))
 }

@@ -37,7 +37,7 @@ pub struct Line {
     pub start: Descent,
     /// Snapshot that was restored there.
     pub origin: Option<VolumeBackup>,
-    /// Time of that restore. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+    /// End of the restore that began the line. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
     pub restored_at: Option<Timestamp>,
 }
 

@@ -25,7 +25,9 @@ pub fn after_release(state: &State, now: Timestamp) -> Option<Timestamp> {
     let last = notes
         .filter(|note| note.repository == *repository)
         .max_by_key(|note| note.revision)?;
-    let unsaved = changes_of_stacks(state).filter(|meta| meta.revision > last.revision);
+    let unsaved = changes_of_stacks(state)
+        .chain(restores(state))
+        .filter(|meta| meta.revision > last.revision);
     let mut due = unsaved.map(|meta| meta.updated_at.or_long_ago(now)).min()?;
     if state
         .records::<Release>()
@@ -65,6 +67,22 @@ fn changes_of_stacks(state: &State) -> impl Iterator<Item = Meta> {
         )
         .filter(|(stack, _)| state.record::<StackClone>(stack).is_none())
         .map(|(_, meta)| meta)
+}
+
+/// Returns the end of each volume's last restore. An earlier state would bring the replaced data back without a question.
+fn restores(state: &State) -> impl Iterator<Item = Meta> {
+    let volumes = state.volumes().values().filter(|volume| {
+        state
+            .records::<StackClone>()
+            .all(|clone| !clone.content.has_volume(&volume.name))
+    });
+    volumes.flat_map(|volume| &volume.lines).filter_map(|line| {
+        Some(Meta {
+            revision: line.start.place? + 1,
+            updated_at: line.restored_at?,
+            ..Meta::default()
+        })
+    })
 }
 
 /// Returns the time until the next backup, milliseconds, or `None` without a schedule.

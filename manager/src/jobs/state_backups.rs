@@ -54,7 +54,7 @@ impl Work for Job {
                 key.kind,
                 RecordKind::Release | RecordKind::Timeline | RecordKind::RemovedStack
             ),
-            other => matches!(other, Event::Cluster(..)),
+            other => matches!(other, Event::Cluster(..) | Event::Volume(..)),
         }
     }
 

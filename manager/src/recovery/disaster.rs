@@ -301,6 +301,11 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
         let is_other =
             |it: &&str| *it != found.repository && state.repositories().contains_key(*it);
         let copies = current_copies(&observed, &volume);
+        // The state may be from the middle of a restore to a time, whose code it has. A later snapshot shows the end of that restore.
+        let mut at = volume.awaited.iter().find_map(|unfinished| unfinished.at);
+        if here.values().any(|snapshot| snapshot.at > found.state_at) {
+            at = None;
+        }
         let mut awaited = Vec::new();
         let mut add = |copy: &str, hostname: &str, from, (repository, snapshot): (&str, &str)| {
             awaited.push(AwaitedCopy {
@@ -310,7 +315,7 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
                 repository: repository.into(),
                 snapshot: snapshot.into(),
                 to: None,
-                at: None,
+                at,
             });
         };
         for (copy, lost) in copies.iter().filter(|(_, it)| is_gone(it.node)) {

@@ -373,7 +373,7 @@ pub struct Scheduled<'o> {
     changed_at: Timestamp,
     /// Time of the deploy that has set the policy.
     deployed_at: Timestamp,
-    /// Due time of the first backup with this policy or archive, unless that has succeeded or the services don't work yet.
+    /// Due time of the first backup with this policy, archive or restored data, unless that has succeeded or the services don't work yet.
     first_at: Option<Timestamp>,
 }
 
@@ -470,6 +470,21 @@ fn works_at(state: &State, observed: &Observed<'_>, name: &str, on: NodeId) -> O
     Some(at)
 }
 
+/// Returns the due time of the backup that follows a restore. Until then, the newest snapshot has the replaced data.
+fn due_after_restore(
+    state: &State,
+    observed: &Observed<'_>,
+    volume: &ClusterVolume,
+    on: NodeId,
+    handled: Timestamp,
+) -> Option<Timestamp> {
+    let restored_at = volume
+        .line(volume.copy_on(on)?)
+        .restored_at
+        .filter(|at| *at > handled)?;
+    Some(works_at(state, observed, &volume.name, on)?.max(restored_at))
+}
+
 /// Returns all copies that have a schedule.
 #[must_use]
 pub fn scheduled<'o>(
@@ -509,6 +524,16 @@ pub fn scheduled<'o>(
             let base_due = archive
                 .and(record)
                 .and_then(|record| record.base_due.filter(|at| Some(*at) > record.due));
+            let first_at = if is_new {
+                works_at.map(|at| at.max(deployed_at).max(base_due.unwrap_or(at)))
+            } else if policy.point_in_time_ms.is_some() {
+                base_due
+            } else if policy.options.stop {
+                // A restore must not cause a second outage.
+                None
+            } else {
+                due_after_restore(state, observed, volume, *node, handled)
+            };
             let scheduled = Scheduled {
                 volume,
                 copy,
@@ -517,10 +542,7 @@ pub fn scheduled<'o>(
                 handled: handled.or_long_ago(now),
                 deployed_at,
                 changed_at: changed_at.max(deployed_at),
-                first_at: match is_new {
-                    true => works_at.map(|at| at.max(deployed_at).max(base_due.unwrap_or(at))),
-                    false => base_due,
-                },
+                first_at,
             };
             found.insert((name.clone(), *node), scheduled);
         }

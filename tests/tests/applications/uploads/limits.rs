@@ -147,11 +147,7 @@ fn rollbacks_and_commands_have_the_limits_of_an_upload() {
             );
             node.ok(&format!("{file}\nc deploy shop"))?;
         }
-        pipeline.refused(
-            "ask 'rollback?to=1' -X POST",
-            409,
-            "not the volume s_data",
-        )?;
+        pipeline.refused("ask 'rollback?to=1' -X POST", 409, "not the volume s_data")?;
         pipeline
             .refused("ask rollback -X POST", 409, "admit more clients")
             .map(drop)

@@ -150,3 +150,50 @@ fn a_time_returns_although_volumes_were_removed_and_added_since() {
         check(node, "1 1 first .")
     }));
 }
+
+/// Replaces the only machine, and restores the cluster with these options.
+fn burn_and_restore(node: Shell<'_>, server: &S3Server, options: &str) -> Result<String> {
+    let keys = node.ok("cat keys")?;
+    node.0.replace_disk()?;
+    node.0.reboot()?;
+    create(node)?;
+    node.ok(&format!("echo '{keys}' >keys; c restore --keys-file keys --passphrase-file pass --from {} {options}", server.location("shop")))
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_fire_after_a_restore_or_during_one_keeps_the_chosen_data() {
+    let lab = Lab::builder().nodes(1).own_disks().up().expect("a lab");
+    let node = Shell(lab.node(1));
+    lab.passes(S3Server::start(&lab).and_then(|server| {
+        create_offsite(node, &server)?;
+        node.ok(&format!(
+            "c image load -i '{}'; c backup schedule --every 6h --to offsite",
+            paths::image("busybox")?.display()
+        ))?;
+        node.ok(r"mkdir app; printf 'FROM busybox:1\nCOPY code /\n' >app/Dockerfile")?;
+        node.write(FILE)?;
+        release(node, 1)?;
+        let good = save(node, "good")?;
+        release(node, 2)?;
+        let bad = save(node, "bad")?;
+        node.ok("c backup --to offsite")?;
+
+        let since = super::next_second(node)?;
+        let count = "c volume snapshots --format json s_data | jq length";
+        let before = node.ok(count)?;
+        node.ok(&format!("c volume restore --at {good} s_data"))?;
+        node.prints_soon(&format!("{count} | jq '. > {before}'"), "true")?;
+        node.prints_soon(
+            &format!("c backup ls --format json | jq '.[0].made_at > \"{since}\"'"),
+            "true",
+        )?;
+        burn_and_restore(node, &server, "")?;
+        check(node, "2 2 good .")?;
+
+        burn_and_restore(node, &server, &format!("--at {bad} --no-data"))?;
+        node.ok("c backup --to offsite")?;
+        burn_and_restore(node, &server, "")?;
+        check(node, "2 2 bad .")
+    }));
+}

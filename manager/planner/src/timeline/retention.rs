@@ -116,12 +116,12 @@ pub(super) fn shorten(state: &State, stack: &str, timeline: &mut Timeline) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{cluster_state, deploy, web_stack};
+    use crate::testing::{deploy, two_nodes, web_stack};
     use api::model::TimelineEntry;
 
     #[test]
     fn a_loop_of_deploys_leaves_the_entries_before_it() {
-        let mut state = cluster_state();
+        let mut state = two_nodes();
         deploy(&mut state, &web_stack("shop", "", ""), "");
         let released_at = state.releases("shop").next().unwrap().meta.created_at;
         let entries = (1..=600).map(|release| TimelineEntry {

@@ -51,6 +51,8 @@ pub(super) struct Shipper<'a> {
     last: Option<Span>,
     /// Time of the next check that the repository exists.
     check_at: Instant,
+    /// Latest time of the database's clock in this archive. No piece may have it: a bucket refuses a client whose clock is wrong.
+    latest_time: i64,
 }
 
 fn spare_bytes(folder: &DataFolder) -> u64 {
@@ -74,6 +76,7 @@ impl<'a> Shipper<'a> {
             limited_for: None,
             last: None,
             check_at: Instant::now(),
+            latest_time: 0,
         }
     }
 
@@ -137,6 +140,7 @@ impl<'a> Shipper<'a> {
             return Err(unsuitable);
         }
         note_facts(archive, &facts);
+        self.latest_time = self.latest_time.max(facts.now);
         let room = spare_bytes(&server.folder)
             .saturating_add(facts.held_bytes())
             .max(4 * slot::HELD_BYTES_MIN);
@@ -148,7 +152,9 @@ impl<'a> Shipper<'a> {
             self.limited_for = Some(room);
         }
         let last = match self.continuation(server, &facts).await? {
-            Some(last) if last.until.saturating_sub(facts.now) > CLOCK_STEP_MS => {
+            Some(last)
+                if last.until.max(self.latest_time).saturating_sub(facts.now) > CLOCK_STEP_MS =>
+            {
                 self.end_after_clock_step(last, &facts).await?;
                 return Ok(None);
             }
@@ -156,6 +162,7 @@ impl<'a> Shipper<'a> {
             None => {
                 slot::create(server, archive.line).await?;
                 facts = slot::advance(server, None).await?;
+                self.latest_time = facts.now;
                 let slot = facts
                     .slot(archive.line, u64::MAX)
                     .ok_or_else(|| failed("the new replication slot is gone"))?;
@@ -219,7 +226,7 @@ impl<'a> Shipper<'a> {
         );
         let span = Span::correction(&last.archive, facts.now);
         let end = facts.flushed.unwrap_or(last.end);
-        let wrong_time = last.until;
+        let wrong_time = last.until.max(self.latest_time);
         self.last = Some(last);
         while !self.upload(end, wrong_time).await? {}
         let marked = self

@@ -12,6 +12,8 @@ const LONG_HEADER_BYTES: u64 = 40;
 const RECORD_HEADER_BYTES: usize = 24;
 /// Number of a record's first bytes, which contain the time of a commit.
 const HEAD_BYTES: usize = 48;
+/// A piece may have commits from after its time, as when the server was frozen while it reported its position.
+const ARCHIVE_LAG_MS: i64 = 120_000;
 /// PostgreSQL counts microseconds from the year 2000.
 const EPOCH_US: i64 = 946_684_800_000_000;
 
@@ -44,6 +46,10 @@ pub struct Commits {
     pub later: Option<u64>,
     /// Time of that commit in milliseconds since the epoch; 0 without one.
     pub later_at: i64,
+    /// Time at which the next bytes were archived, if that is known. It replaces a commit's time that is much later.
+    pub archived_at: Option<i64>,
+    /// The last commit that was read has had such a time.
+    pub is_misdated: bool,
 }
 
 impl Commits {
@@ -129,7 +135,12 @@ impl Commits {
                 .next_multiple_of(if is_switch { self.segment_bytes } else { 8 });
         // `COMMIT` and `COMMIT PREPARED`.
         if manager == 1 && matches!(kind & 0x70, 0x00 | 0x30) {
-            match commit_time_us(&self.head) {
+            let dated_us = commit_time_us(&self.head);
+            let corrected = self
+                .archived_at
+                .filter(|at| dated_us / 1_000 > at.saturating_add(ARCHIVE_LAG_MS));
+            self.is_misdated = corrected.is_some();
+            match corrected.map_or(dated_us, |at| at.saturating_mul(1_000)) {
                 at_us if at_us > self.until_us => {
                     self.later = Some(self.position);
                     self.later_at = at_us / 1_000;

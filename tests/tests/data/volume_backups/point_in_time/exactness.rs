@@ -36,23 +36,47 @@ int gettimeofday(long *time, void *zone) {
     return failed;
 }"#;
 
+/// Deploys a database whose clock is an hour ahead while it has the file `/tmp/ahead`.
+fn with_adjustable_clock(node: Shell<'_>) -> Result<Database<'_>> {
+    node.ok(&format!(
+        "echo '{AHEAD}' | cc -shared -fPIC -x c -o ahead.so -"
+    ))?;
+    deploy_with(
+        node,
+        "}, volumes: [",
+        ", LD_PRELOAD: /ahead.so}, volumes: ['/srv/ahead.so:/ahead.so:ro', ",
+    )
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_wrong_clock_between_two_uploads_cuts_no_later_commit() {
+    in_lab(1, |[node]| {
+        let db = with_adjustable_clock(node)?;
+        db.insert_archived(1)?;
+        node.ok(&format!(
+            r"{} -c '\! touch /tmp/ahead' -c 'insert into t values (2)' -c '\! rm /tmp/ahead'",
+            Database::command("select 1")
+        ))?;
+        db.insert_archived(3)?;
+        let after = db.insert_archived(4)?;
+        db.sql("delete from t")?;
+        node.ok(&format!("c volume restore --at {after} s_db"))?;
+        db.has_rows("1 2 3 4")
+    });
+}
+
 #[test]
 #[ignore = "long: make test-long"]
 fn only_the_time_of_a_wrong_clock_is_refused() {
     in_lab(1, |[node]| {
-        node.ok(&format!(
-            "echo '{AHEAD}' | cc -shared -fPIC -x c -o ahead.so -"
-        ))?;
-        let db = deploy_with(
-            node,
-            "}, volumes: [",
-            ", LD_PRELOAD: /ahead.so}, volumes: ['/srv/ahead.so:/ahead.so:ro', ",
-        )?;
+        let db = with_adjustable_clock(node)?;
         let before = db.insert_archived(1)?;
         node.ok("c exec s_db touch /tmp/ahead")?;
         db.sql("insert into t values (2)")?;
         let during = next_second(node)?;
-        node.ok("c volume snapshots s_db; c exec s_db rm /tmp/ahead")?;
+        node.prints_soon("c volume snapshots --format json s_db | jq '.[-1].volumes[0].window.until / 1000 > now + 60'", "true")?;
+        node.ok("c exec s_db rm /tmp/ahead")?;
         node.prints_soon("c doctor || true", "has a gap before that")?;
         db.wait_for_window()?;
         let after = db.insert(3)?;

@@ -68,10 +68,9 @@ pub(in crate::operations) fn fetch(session: &Session, request: &FetchLog) -> Res
             result => result?,
         }
         // A commit that a wrong clock has dated may be an earlier one.
-        if let Some(correction) = correction
-            && writer.commits.later_at > correction
-            && writer.covered < *until
-        {
+        let is_misdated = (writer.commits.later.is_some() && writer.commits.is_misdated)
+            || correction.is_some_and(|correction| writer.commits.later_at > correction);
+        if is_misdated && writer.covered < *until {
             return Ok(FetchedLog::WrongClock {
                 at: writer.covered.max(writer.commits.last_at - 1),
             });
@@ -158,6 +157,9 @@ impl<'a> Writer<'a> {
         for batch in spans.chunks(AT_ONCE) {
             for (span, piece) in batch.iter().zip(parallel::map(batch, AT_ONCE, download)?) {
                 let mut position = span.start;
+                // A fold may end with pieces that have no time, so its own is no limit.
+                self.commits.archived_at =
+                    (span.until > 0 && span.fold.is_none()).then_some(span.until);
                 match (&span.fold, piece) {
                     (Some(id), _) => {
                         restore::stream_file(session, id, &span.fold_path(), |bytes| {

@@ -23,6 +23,7 @@ use super::backups::variables;
 use super::docker::seconds;
 use super::figure::Figure;
 use super::memory::anonymous_mib;
+use super::postgres::{SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Samples, divisor, sh};
 use cluster_tests::{Lab, paths, s3::S3Server};
 
@@ -154,6 +155,11 @@ impl Run<'_> {
                 "pgbench -q --initialize --init-steps dtGpv --scale {}; pgbackrest stanza-create",
                 SCALE.div_ceil(self.divisor)
             ))?;
+            add(
+                "database",
+                "MB",
+                checked_megabytes(&run.inside(SIZE_COMMAND)?, SCALE.div_ceil(self.divisor))?,
+            );
             run.archive(run.stack == "shop", run.stack == "peer")?;
         }
         for _ in 0..ROUNDS {

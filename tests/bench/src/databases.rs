@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::backups::{mount_xfs, restic, variables};
 use super::docker::seconds;
 use super::figure::Figure;
+use super::postgres::{SCALE_BYTES, SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Sample, Samples, divisor, sh};
 use cluster_tests::{Lab, paths, s3::S3Server};
 
@@ -26,8 +27,6 @@ pub const ROWS: [&str; 4] = [
     "databases-xfs-10gb",
 ];
 
-/// Bytes of pgbench's tables and indexes for each unit of its scale.
-const SCALE_BYTES: u64 = 15_700_000;
 /// Time of each load without rounds. One comes before those with rounds, and one after them.
 const LOAD_TIME: Duration = Duration::from_secs(30);
 /// Rest between frequent rounds.
@@ -69,6 +68,8 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
         bytes.div_ceil(SCALE_BYTES)
     ))?;
     let mut samples = Samples::default();
+    let megabytes = checked_megabytes(&run.client(SIZE_COMMAND)?, bytes.div_ceil(SCALE_BYTES))?;
+    samples.add(vec![run.sample("-database", "MB", megabytes)]);
     if !is_xfs {
         samples.add(run.dumps()?);
     }

@@ -5,6 +5,7 @@
 
 mod examples;
 
+use super::postgres::{SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Samples, sh};
 use super::{System, figure::Figure, swarm::Swarm};
 use anyhow::{Context, Result, anyhow};
@@ -49,17 +50,6 @@ impl Site<'_> {
             self.0.node(1),
             &format!("export DOCKER_CONFIG=$PWD; cd notes; {script}"),
         )
-    }
-
-    /// Fails unless the database has about the 1 GB that the published rows name.
-    fn check_database_size(&self) -> Result<()> {
-        let query = "select pg_database_size(current_database())";
-        let size = self.sh(&format!(
-            "clusterctl exec notes_db psql -U postgres -Atc '{query}'"
-        ))?;
-        let bytes: u64 = size.trim().parse()?;
-        anyhow::ensure!(bytes > 900_000_000, "the database has only {bytes} bytes");
-        Ok(())
     }
 
     /// Writes the project, and loads its images with a client.
@@ -152,7 +142,12 @@ fn ours(bin_dir: &Path, row: &str, samples: &mut Samples) -> Result<()> {
     if row != "edit-plain" {
         site.sh("clusterctl exec notes_db sh -ec 'pgbench -U postgres -qis 64 postgres; psql -U postgres -c checkpoint'
             CLUSTERCTL_PASSPHRASE=only-for-this-bench clusterctl repository create bench /srv/backups")?;
-        site.check_database_size()?;
+        let size = site.sh(&format!("clusterctl exec notes_db {SIZE_COMMAND}"))?;
+        samples.add(vec![(
+            format!("{row}-database"),
+            "MB",
+            checked_megabytes(&size, 64)?,
+        )]);
         file["services"]["migrate"] = json!({"build": ".", "command": ["app.py", "migrate"]});
         file["services"]["web"]["depends_on"] =
             json!({"migrate": {"condition": "service_completed_successfully"}});

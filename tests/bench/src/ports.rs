@@ -135,8 +135,8 @@ fn manual_mesh() -> String {
     format!(
         "set -e
         ip link add mesh type veth peer name host netns hand
-        ip addr add 10.251.0.1/30 dev mesh && ip link set mesh up
-        ip -n hand addr add 10.251.0.2/30 dev host && ip -n hand link set host up
+        ip addr add 10.251.0.1/30 dev mesh; ip link set mesh up
+        ip -n hand addr add 10.251.0.2/30 dev host; ip -n hand link set host up
         ip -n hand route add default via 10.251.0.1
         ip route add {server}/32 via 10.251.0.2
         ip netns exec hand sysctl -qw net.ipv4.ip_forward=1

@@ -4,6 +4,7 @@
 
 use super::backups::{restic, variables};
 use super::figure::Figure;
+use super::postgres::{SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Samples, sh};
 use anyhow::{Result, ensure};
 use cluster_tests::s3::S3Server;
@@ -25,7 +26,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         .up()?;
     let server = S3Server::start(&lab)?;
     let client = Client::new(lab.node(1).address());
-    let bytes = set_up(&lab, &server)?;
+    let megabytes = set_up(&lab, &server)?;
 
     // After a power loss, PostgreSQL replays the same WAL.
     lab.node(1).power_off()?;
@@ -76,7 +77,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
             "times",
             ours_s / (restic_s + start_s),
         ),
-        ("recovery-database".into(), "MB", bytes / 1e6),
+        ("recovery-database".into(), "MB", megabytes),
     ]);
     Ok(samples.figures())
 }
@@ -87,7 +88,7 @@ fn run(lab: &Lab, script: &str) -> Result<String> {
         .to_owned())
 }
 
-/// Deploys the site, saves it, and adds transactions that only the WAL archive has. Returns the bytes of the database.
+/// Deploys the site, saves it, and adds transactions that only the WAL archive has. Returns the megabytes of the database.
 fn set_up(lab: &Lab, server: &S3Server) -> Result<f64> {
     for image in ["python", "postgres", "redis"] {
         run(
@@ -117,11 +118,8 @@ fn set_up(lab: &Lab, server: &S3Server) -> Result<f64> {
             env!("CARGO_MANIFEST_DIR")
         ),
     )?;
-    let bytes: f64 = run(
-        lab,
-        &format!("{PSQL} 'select pg_database_size(current_database())'"),
-    )?
-    .parse()?;
-    ensure!(bytes > 9e8, "the database has only {bytes} bytes");
-    Ok(bytes)
+    checked_megabytes(
+        &run(lab, &format!("clusterctl exec notes_db {SIZE_COMMAND}"))?,
+        64,
+    )
 }

@@ -12,7 +12,7 @@ use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
 
 /// Names of the measurements of releases.
-pub const ROWS: [&str; 9] = [
+pub const ROWS: [&str; 10] = [
     "edit-plain",
     "edit-backup",
     "edit-archive",
@@ -22,6 +22,7 @@ pub const ROWS: [&str; 9] = [
     "many-releases",
     "mistakes",
     "recovery",
+    "footprint",
 ];
 
 const URL: &str = "http://www.bench.test/";

@@ -24,7 +24,7 @@ use cluster_tests::{lab::Programs, machines::files, paths};
     after_help = "Rows: release fifty deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
     published encrypted port-change routes route-requests edit bad-releases many-releases mistakes sources guard\n\
-    docker images buildx plan-100 volumes backups databases archives recovery failover history dashboard floor-100.\n\
+    docker images buildx plan-100 volumes backups databases archives recovery footprint failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput\n  bench --earlier c822373f memory"
 )]
 struct Cli {
@@ -179,6 +179,7 @@ fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
         "route-requests" => routes::failed_requests(bin_dir),
         "bad-releases" => cluster_bench::releases::bad(bin_dir),
         "many-releases" => cluster_bench::releases::many(bin_dir),
+        "footprint" => cluster_bench::footprint::measure(bin_dir),
         "recovery" => cluster_bench::recovery::measure(bin_dir),
         "mistakes" => cluster_bench::mistakes::measure(bin_dir),
         row if row.starts_with("edit-") => cluster_bench::edit::measure(bin_dir, row),

@@ -130,39 +130,35 @@ fn deploy_usual(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.insist(&line).map(drop)
 }
 
+/// Uses a second stack, because the ledger mounts a path of its node, which a token may not.
 fn upload(cluster: &mut Cluster<'_>) -> Result<()> {
-    // Fails unless an earlier step has linked the stack to Git.
-    cluster.attempt("stack unlink shop")?;
-    deploy_usual(cluster)?;
-    let by_hand = cluster.releases.to_string();
-    let options = format!("-c shop.yml --allow host:{}", stack::WEB_HOST);
-    let pipeline = Pipeline::create(Shell(cluster.entry()), "shop", &options)?;
-    let send = format!(
-        "tar c -C '{}' shop.yml | send '' --retry 5",
-        cluster.lab.record().dir()?.display()
-    );
-
-    stack::next_release(cluster, Release::Good)?;
-    pipeline.ok(&send)?;
-    expect_file(
-        cluster,
-        WEB,
-        "/www/index.html",
-        &cluster.releases.to_string(),
-    )?;
+    let pipeline = Pipeline::create(Shell(cluster.entry()), "pages", "--allow image:busybox")?;
+    for version in ["first", "second"] {
+        pipeline.ok(&upload_script(&format!(
+            "echo {version} >/version; exec sleep 9999"
+        )))?;
+        expect_file(cluster, "pages_app", "/version", version)?;
+    }
     pipeline.ok("ask rollback -X POST")?;
-    stack::next_release(cluster, Release::Crashing)?;
-    pipeline.refused(&send, 422, "has failed")?;
-    expect_file(cluster, WEB, "/www/index.html", &by_hand)?;
-
+    pipeline.refused(&upload_script("exit 1"), 422, "has failed")?;
+    expect_file(cluster, "pages_app", "/version", "first")?;
     for line in [
         "user rm ci",
-        "stack unlink shop",
+        "stack rm pages",
         "cluster update --dashboard none",
     ] {
         cluster.insist(line)?;
     }
-    deploy_usual(cluster)
+    Ok(())
+}
+
+fn upload_script(command: &str) -> String {
+    let app =
+        json!({"image": "busybox:1", "command": ["sh", "-c", command], "stop_signal": "SIGKILL"});
+    let file = json!({"services": {"app": app}});
+    format!(
+        "mkdir -p pages; echo '{file}' >pages/compose.yml; tar c -C pages . | send '' --retry 5"
+    )
 }
 
 fn take(section: &mut Value, key: &str) -> Value {

@@ -62,11 +62,14 @@ pub(crate) struct Poll {
 
 impl Rules for Poll {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let mut idle = Vec::from_iter(state.records::<StackSource>().filter(|it| {
-            !it.content.is_paused
-                && !plan::lacks_upload(it.content)
-                && !plan::awaits_tasks(state, it.name, it.content)
-        }));
+        let mut idle: Vec<_> = state
+            .records::<StackSource>()
+            .filter(|source| {
+                !source.content.is_paused
+                    && !plan::lacks_upload(source.content)
+                    && !plan::awaits_tasks(state, source.name, source.content)
+            })
+            .collect();
         idle.sort_by_key(|it| it.content.requested == it.content.answered);
         Due::new(idle.iter().map(|it| Self {
             stack: it.name.into(),

@@ -12,7 +12,7 @@ TRIPLE := $(patsubst amd64,x86_64,$(patsubst arm64,aarch64,$(ARCH)))-unknown-lin
 RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # One step of the release build needs up to 2.5 GiB, so a machine with little memory runs fewer at a time.
 JOBS ?= $(shell awk -v most=$$(nproc) '/^MemTotal/ { n = int($$2 / 2500000); print (n < 1 ? 1 : n > most ? most : n) }' /proc/meminfo)
-build packages bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
+build packages macos bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
 # Incremental compilation makes a first build slower, so those who only look get none.
 demo tour: export CARGO_INCREMENTAL ?= 0
 # The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.

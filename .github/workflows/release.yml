@@ -43,8 +43,27 @@ jobs:
           path: target/packages/
           if-no-files-found: error
 
+  # The Mac's client is linked on Linux, so only a Mac shows that it starts.
+  macos:
+    needs: packages
+    runs-on: macos-15
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
+        with:
+          name: packages
+          path: packages
+      - name: Start the packaged client
+        run: |
+          tar -xzf packages/clusterctl-*-macos-arm64.tar.gz -C "$RUNNER_TEMP" --strip-components 1
+          "$RUNNER_TEMP/clusterctl" --version
+          "$RUNNER_TEMP/clusterctl" deploy --check -c docs/examples/flask/compose.yaml
+
   release:
-    needs: [tests, packages]
+    needs: [tests, packages, macos]
     if: github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     permissions:

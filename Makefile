@@ -105,7 +105,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
 release-check: ## Run all that a release needs, for several hours; skips the stages that this commit has passed (root)
-	@CARGO_INCREMENTAL=0 tests/release-check lint test test-lab demo tour test-long test-machines test-vm 'sim BUGS=1' fresh-seeds
+	@CARGO_INCREMENTAL=0 tests/release-check lint test test-lab demo tour test-apps test-long test-machines test-vm 'sim BUGS=1' fresh-seeds
 
 fresh-seeds: ## Run the simulator, the generated edits and releases, and the operator with seeds that no earlier run had (root)
 	$(MAKE) sim FROM=$$(date +%s)

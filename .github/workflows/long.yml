@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [demo tour, test-long, sim BUGS=1, fresh-seeds]
+        target: [demo tour, test-apps, test-long, sim BUGS=1, fresh-seeds]
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:

@@ -71,7 +71,7 @@ Examples:
 /// Rights of workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workers {
-    /// A worker sees all services, and may enter tasks that have no power over their node
+    /// A worker sees all services, and may enter tasks that have no root access to their node
     Open,
     /// A worker sees and touches only its own tasks
     Strict,

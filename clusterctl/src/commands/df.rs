@@ -24,13 +24,13 @@ const LISTED: usize = 10;
 Each node counts the files on the disk of its state directory, at a low priority.
 
   VOLUMES      volumes, and folders of the node that services write
-  COPIES       standbys, and local copies for backups, moves and restores; repositories
+  COPIES       standbys, and local copies for backups, moves and restores; backup repositories
   SET ASIDE    data that a restore or a deploy has kept under another name
   IMAGES       images and the build cache
   CONTAINERS   files that containers have written outside their volumes
   LOGS         the output of running and ended containers
   OTHER        the cluster's state, the system, and all other files
-  BIN          removed volumes, which a node deletes after two days, or when it needs the space
+  BIN          the trash: removed volumes, kept for two days unless the node needs the space
 
 Examples:
   clusterctl df

@@ -19,7 +19,7 @@ use api::proto::{
 use keys::BucketArgs;
 use serde::Serialize;
 
-/// Manage the repositories that keep backups
+/// Manage backup repositories
 #[derive(Debug, clap::Args)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Args {
@@ -29,7 +29,7 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Add a repository, and initialise it if the location has none
+    /// Add a backup repository, and initialise it if the location has none
     #[command(after_help = "\
 The format is restic's. Keep the location, its keys and the passphrase outside the cluster: without the passphrase, nothing \
 can be restored. A folder is on one node, and the other nodes reach it through that one.
@@ -48,7 +48,7 @@ Examples:
         #[arg(value_name = "LOCATION")]
         location: String,
     },
-    /// Change the keys of a repository, or the place where it is
+    /// Change the keys or the location of a backup repository
     #[command(after_help = "\
 The new settings must open the same repository; otherwise nothing changes. Keys are read from --keys-file or from the \
 environment. --passphrase-file gives a passphrase that `restic key add` has added.
@@ -63,7 +63,7 @@ Examples:
         #[arg(long, value_name = "LOCATION")]
         location: Option<String>,
     },
-    /// List repositories
+    /// List backup repositories
     #[command(
         visible_alias = "list",
         after_help = "\
@@ -78,7 +78,7 @@ Examples:
         #[arg(short, long)]
         quiet: bool,
     },
-    /// Check that all snapshots of a repository are complete
+    /// Check that all snapshots of a backup repository are complete
     #[command(after_help = "\
 The leader also checks each repository daily, without --read-data. `clusterctl status` shows a check that has failed.
 
@@ -96,7 +96,7 @@ Examples:
         name: String,
     },
     Prune(prune::Args),
-    /// Remove repositories from the cluster; their snapshots stay at the location
+    /// Remove backup repositories from the cluster; their snapshots stay at the location
     #[command(
         visible_alias = "remove",
         after_help = "\

@@ -72,7 +72,7 @@ Examples:
         #[command(flatten)]
         stack: StackArg,
     },
-    /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, except those of a copy
+    /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, except those of a clone
     ///
     /// For two days, `clusterctl stack rollback STACK` brings a stack back.
     #[command(

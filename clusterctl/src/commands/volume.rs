@@ -46,7 +46,7 @@ pub enum Command {
     #[command(
         visible_alias = "list",
         after_help = "\
-Anonymous volumes belong to one service. They go to the bin with it, and are listed only there.
+Anonymous volumes belong to one service. They go to the bin (the trash) with it, and are listed only there.
 
 Filters: name=TEXT, label=KEY or label=KEY=VALUE, node=HOSTNAME, driver=local, dangling=true for volumes that no service \
 uses.
@@ -67,7 +67,7 @@ Examples:
         /// Count the files, and add the column SIZE
         #[arg(short, long, conflicts_with = "quiet")]
         size: bool,
-        /// List the removed volumes that can still come back
+        /// List the trash: removed volumes that can still be restored
         #[arg(long)]
         bin: bool,
         /// Only display volumes that match
@@ -90,7 +90,7 @@ Examples:
     #[command(
         visible_alias = "remove",
         after_help = "\
-A volume that a service has used stays in its node's bin for two days, unless the disk is almost full. \
+A volume that a service has used stays in its node's bin (the trash) for two days, unless the disk is almost full. \
 `clusterctl volume ls --bin` lists it, and `clusterctl volume restore` brings it back.
 
 Examples:

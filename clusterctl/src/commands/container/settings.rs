@@ -140,7 +140,7 @@ pub struct Settings {
     /// IPC namespace to use: host or container:NAME
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
-    /// Set an option of the log, such as max-size=10m
+    /// Set an option of the log driver, such as max-size=10m
     #[arg(long, value_name = "KEY=VALUE")]
     log_opt: Vec<String>,
     /// Shell command that checks the container's health

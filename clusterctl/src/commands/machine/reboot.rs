@@ -36,7 +36,7 @@ find /boot -maxdepth 1 -name 'vmlinuz*' -newerct "@$(sed -n 's/^btime //p' /proc
 /// Reboot machines, one after the other
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Switches a machine's volumes to their standby copies, moves its other tasks away, reboots it, waits until the cluster is \
+Switches a machine's volumes to their standbys, moves its other tasks away, reboots it, waits until the cluster is \
 healthy, and spreads the tasks again. Tasks that can't move pause until their machine is back. Stops at the first machine that \
 isn't healthy. Managers with autolock are unlocked.
 

@@ -9,7 +9,7 @@ use api::model::{Feature, short_snapshot};
 use api::proto::PruneRepositoryRequest;
 use serde::Serialize;
 
-/// Free space in a repository, and remove snapshots
+/// Free space in a backup repository, and remove snapshots
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Deletes the data that no snapshot uses, also in a repository that is full. Backups wait meanwhile. A removed snapshot is gone \

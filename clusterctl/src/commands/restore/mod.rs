@@ -61,7 +61,7 @@ pub struct Args {
     /// Leave the volumes for --resume, so that other machines can join first
     #[arg(long)]
     no_data: bool,
-    /// Try the backup on a spare machine, without disturbing the cluster that still runs
+    /// Run a restore test on a spare machine, without disturbing the cluster that still runs
     #[arg(long, requires = "from", conflicts_with = "force")]
     rehearse: bool,
     /// Restore the volumes that are still missing after --from

@@ -48,7 +48,7 @@ pub struct Settings {
     /// Run an init in the container that forwards signals and collects processes
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub init: Option<bool>,
-    /// Limit of processor time, in cores (0.5)
+    /// Limit of CPU time, in cores (0.5)
     #[arg(long, value_name = "CORES", help_heading = "Resources")]
     #[serde(rename = "deploy.resources.limits.cpus")]
     pub limit_cpu: Option<String>,
@@ -60,7 +60,7 @@ pub struct Settings {
     #[arg(long, value_name = "COUNT", help_heading = "Resources")]
     #[serde(rename = "deploy.resources.limits.pids")]
     pub limit_pids: Option<i64>,
-    /// Processor time that a node must have free, in cores
+    /// CPU time that a node must have free, in cores
     #[arg(long, value_name = "CORES", help_heading = "Resources")]
     #[serde(rename = "deploy.resources.reservations.cpus")]
     pub reserve_cpu: Option<String>,

@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 /// Longest wait for the removal of a copy's volumes.
 const REMOVAL_BOUND: Duration = Duration::from_secs(60);
 
-/// Run a closed, temporary copy of a stack on a copy of its data
+/// Run an isolated, temporary clone of a stack and its data
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The copy has the real secrets, so it can't connect to the outside, and gets no ports, jobs or backups. Reach it with `exec`, `port-forward` or \
---host. A deploy onto it keeps it closed, and runs the file's migrations. The source only pauses as for a backup. \
-Ctrl-C removes the copy.
+The clone has the real secrets, so it can't connect to the outside, and gets no ports, jobs or backups. Reach it with `exec`, `port-forward` or \
+--host. A deploy to the clone keeps it isolated, and runs the file's migrations. The original stack only pauses as for a backup. \
+Ctrl-C removes the clone.
 
 Examples:
   clusterctl stack clone shop trial
@@ -35,7 +35,7 @@ pub struct Args {
     /// Take the release and the backups of this time, such as 14:31:50 or 10m (ago)
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Time after which the cluster removes the copy
+    /// Time after which the cluster removes the clone
     #[arg(long, value_name = "DURATION", default_value = "2d")]
     expires: String,
     /// Leave this service out; repeatable
@@ -54,11 +54,11 @@ pub struct Args {
     timeout: TimeoutArg,
     #[command(flatten)]
     format: FormatArg,
-    /// Stack to copy
+    /// Stack to clone
     #[arg(value_name = "STACK")]
     source: String,
-    /// Name of the copy
-    #[arg(value_name = "COPY")]
+    /// Name of the clone
+    #[arg(value_name = "CLONE")]
     name: String,
 }
 

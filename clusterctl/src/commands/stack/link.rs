@@ -47,8 +47,9 @@ pub struct Args {
     /// Deploy the services with this profile too
     #[arg(long, value_name = "PROFILE")]
     profile: Vec<String>,
-    /// Let commits use what isn't the stack's own: host:NAME for routes, alias:, network:, volume:, secret:, config:, image:,
-    /// repository: or service: with a name, or power for privileges and host paths. commit:ID lets one commit take data or its protection away, or admit more clients
+    /// Let Git deploys use objects outside the stack: host:NAME for routes, alias:, network:, volume:, secret:, config:, image:,
+    /// repository: or service: with a name, or power for root access to nodes, such as privileges and host paths. commit:ID lets
+    /// the deploy of one commit take data or its protection away, or admit more clients
     #[arg(long, value_name = "KIND:NAME")]
     allow: Vec<String>,
     /// Store the variables of this file of your machine for the Compose files

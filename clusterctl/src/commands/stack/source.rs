@@ -55,7 +55,7 @@ Examples:
 Examples:
   clusterctl stack resume shop")]
     Resume(Name),
-    /// Remove the source of a stack with its key and variables; the stack keeps running
+    /// Remove a stack's link to Git or to uploads, with its key and variables; the stack keeps running
     #[command(after_help = "\
 Examples:
   clusterctl stack unlink shop")]

@@ -9,7 +9,7 @@ use api::model::{Feature, data_title};
 /// End the warnings about an intended change of a volume
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-These are the warnings that a service has left the volume, that its backups or standby copies have ended, or that an \
+These are the warnings that a service has left the volume, that its backups or standbys have ended, or that an \
 unused copy of it is kept. No file is deleted. A later change warns again.
 
 Examples:

@@ -15,18 +15,18 @@ use serde::Serialize;
 /// Back up a volume now, with the other volumes of its services
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Copies the files on the node while the services run, freezes them for the last changes, and saves that instant in the \
-repository. The commands and options of the volume's x-backup apply; its `keep` never removes this snapshot. Ctrl-C cancels.
+Copies the files on the node while the services run, freezes them for the last changes, and saves a consistent snapshot in the \
+backup repository. The commands and options of the volume's x-backup apply; its `keep` never removes this snapshot. Ctrl-C cancels.
 
 Examples:
   clusterctl volume backup --to offsite blog_mysql-data
   clusterctl volume backup --stop --node node2 shop_data
   clusterctl volume backup --to offsite /srv/uploads")]
 pub struct Args {
-    /// Repository [default: that of x-backup or of the last backup, or the only one]
+    /// Backup repository [default: that of x-backup or of the last backup, or the only one]
     #[arg(long, value_name = "NAME")]
     to: Option<String>,
-    /// Node of the copy, if several are in use
+    /// Node of the volume, if several nodes use a volume of this name
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Stop the services for the last changes, instead of freezing them or saving their dump

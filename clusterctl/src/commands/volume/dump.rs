@@ -19,7 +19,7 @@ Examples:
   clusterctl volume dump shop_db | clusterctl exec -i shop_db psql -U postgres
   clusterctl volume dump --snapshot 4f1c9a2e shop_db > shop.sql")]
 pub struct Args {
-    /// Repository [default: that of x-backup or of the last backup, or the only one]
+    /// Backup repository [default: that of x-backup or of the last backup, or the only one]
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
     /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]

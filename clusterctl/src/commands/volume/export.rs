@@ -31,7 +31,7 @@ pub struct Args {
     /// Write to a file instead of standard output; to an empty or new folder if the path is one or ends with /
     #[arg(short, long, value_name = "PATH")]
     output: Option<PathBuf>,
-    /// Node of the copy [default: the one in use]
+    /// Node of the volume [default: the one on which it is in use]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Name

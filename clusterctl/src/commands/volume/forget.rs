@@ -8,17 +8,17 @@ use api::model::data_title;
 /// Let the tasks that wait for a volume's data start without it
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The tasks take another copy if a node has one, and start empty otherwise. No file is deleted. If the volume has a \
-backup or a standby copy, the command names it and asks.
+The tasks take another node's volume of that name if there is one, and start empty otherwise. No file is deleted. If the volume has a \
+backup or a standby, the command names it and asks.
 
 Examples:
   clusterctl volume forget shop_data
   clusterctl volume forget --node node2 /srv/shop/data")]
 pub struct Args {
-    /// Node of the copy, if several are in use
+    /// Node of the volume, if several nodes use a volume of this name
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// Don't ask, although the volume has a backup or a standby copy
+    /// Don't ask, although the volume has a backup or a standby
     #[arg(short, long)]
     yes: bool,
 

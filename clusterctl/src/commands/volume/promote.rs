@@ -9,10 +9,10 @@ use anyhow::{Context, Result};
 use api::proto::PromoteVolumeRequest;
 use serde::Serialize;
 
-/// Continue with a standby copy of a volume whose node is lost
+/// Fail over to a standby of a volume whose node is lost
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Waits until the tasks on the lost node have surely stopped, and starts them with the latest standby copy. Later changes \
+Waits until the tasks on the lost node have surely stopped, and starts them with the latest standby. Later changes \
 are not in it. The services' other volumes fail over too. When the node returns, its data is set aside as \
 VOLUME.aside-DATE-TIME. Ctrl-C before the switch undoes the promotion.
 
@@ -22,14 +22,14 @@ Examples:
   clusterctl volume promote shop_db
   clusterctl volume promote --node node3 --format json shop_db")]
 pub struct Args {
-    /// Node of the standby copy, instead of the newest one
+    /// Node of the standby, instead of the newest one
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// Continue with the standby copy although the volume's node works, and set that node's data aside
+    /// Fail over to the standby although the volume's node works, and set that node's data aside
     #[arg(long)]
     force: bool,
 
-    /// Don't ask, although the standby copy is from before the volume was restored or replaced
+    /// Don't ask, although the standby is from before the volume was restored or replaced
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

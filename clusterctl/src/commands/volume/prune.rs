@@ -27,7 +27,7 @@ pub struct Args {
     /// Don't ask for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Delete the files at once, instead of moving them to the bin
+    /// Delete the files at once, instead of moving them to the bin (the trash)
     #[arg(long)]
     permanent: bool,
     /// Only remove volumes that match, such as label=KEY=VALUE

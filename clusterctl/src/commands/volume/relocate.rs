@@ -15,15 +15,15 @@ use tonic::Code;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Copies the files while the services run, stops them, copies the last changes, and starts them on the other node. The old \
-copy is deleted last. The services' other volumes move too. A move to the node of a standby copy sends only the changes \
-since that copy, and the old copy becomes the standby. A move that fails is undone, and so is one that Ctrl-C interrupts.
+node's files are deleted last. The services' other volumes move too. A move to the node of a standby sends only the changes \
+since the last sync, and the old node's files become the standby. A move that fails is undone, and so is one that Ctrl-C interrupts.
 
 Examples:
   clusterctl volume move blog_mysql-data node1
   clusterctl volume move --detach --from node2 shop_data node3
   clusterctl volume move --cancel shop_data")]
 pub struct Args {
-    /// Node of the copy, if several are in use
+    /// Node of the volume, if several nodes use a volume of this name
     #[arg(long, value_name = "NODE")]
     from: Option<String>,
     /// Exit once the move has started; the same command without this option follows it

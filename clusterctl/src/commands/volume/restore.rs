@@ -14,7 +14,7 @@ use api::model::{
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
 
-/// Restore a volume from a snapshot, a point in time or the bin, or put a copy back that was set aside
+/// Restore a volume from a snapshot, a point in time or the bin (the trash), or put back data that was set aside
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes the files beside the volume while its services run, stops them, switches, and starts them again. The replaced data is \
@@ -30,13 +30,13 @@ Examples:
   clusterctl volume restore blog_mysql-data.in-bin-20260102-030405
   clusterctl volume restore --cancel blog_mysql-data")]
 pub struct Args {
-    /// Repository [default: that of x-backup or of the last backup, or the only one]
+    /// Backup repository [default: that of x-backup or of the last backup, or the only one]
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
     /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
-    /// Time to return to: 14:31:50 in this machine's zone, 10m (ago), 2026-01-02T14:31:50Z or latest; without point_in_time, the last snapshot before it
+    /// Time for point-in-time recovery: 14:31:50 in this machine's zone, 10m (ago), 2026-01-02T14:31:50Z or latest; without point_in_time, the last snapshot before it
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// Node that gets the files [default: the volume's, or else one that suits its services]
@@ -48,7 +48,7 @@ pub struct Args {
     /// Leave the snapshot's other volumes as they are
     #[arg(long)]
     only: bool,
-    /// Copy to restore, if the volume has several: the slot or host name that `volume snapshots` shows
+    /// Volume to restore, if several nodes had one of this name: the slot or host name that `volume snapshots` shows
     #[arg(long, value_name = "COPY")]
     copy: Option<String>,
     /// Exit once the restore has started; the same command without this option follows it

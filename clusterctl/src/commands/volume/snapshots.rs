@@ -19,7 +19,7 @@ Examples:
   clusterctl volume snapshots blog_mysql-data
   clusterctl volume snapshots --from offsite --format json")]
 pub struct Args {
-    /// Repository [default: all]
+    /// Backup repository [default: all]
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
     /// Only display ids

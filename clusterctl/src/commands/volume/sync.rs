@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 /// Time without progress after which the request is repeated, for a new leader. Each repetition causes another round.
 const REPEAT: Duration = Duration::from_secs(10);
 
-/// Bring the standby copies of a volume up to date now
+/// Bring the standbys of a volume up to date now
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Waits until each standby copy that receives rounds has an instant from after the start of the command. The services' other \
-volumes are copied too. Standby copies need x-standby in the Compose file.
+Waits until each standby that receives syncs has a consistent snapshot from after the start of the command. The services' other \
+volumes are synced too. Standbys need x-standby in the Compose file.
 
 Examples:
   clusterctl volume sync shop_db
   clusterctl volume sync --overwrite shop_db")]
 pub struct Args {
-    /// Let a volume that was emptied or replaced overwrite the earlier data in its standby copies
+    /// Let a volume that was emptied or replaced overwrite the earlier data in its standbys
     #[arg(long)]
     overwrite: bool,
     #[command(flatten)]

@@ -43,7 +43,7 @@ Examples:
   clusterctl machine replace web1 root@203.0.113.14
   clusterctl machine replace --yes --packages target/packages web1 admin@web4")]
 pub struct Args {
-    /// Don't ask: the node that is down is off for good, and its volumes without a copy start empty
+    /// Don't ask: the node that is down is off for good, and its volumes without a standby or a backup start empty
     #[arg(short, long)]
     yes: bool,
     /// Replace a node that works although it has data that can't move: folders, and anonymous volumes

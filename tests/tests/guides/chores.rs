@@ -121,7 +121,7 @@ fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
     in_lab(1, |[node, _]| {
         deploy_notes(node)?;
         let tasks = notes_tasks(node)?;
-        let chore = Chore::new(node, "Make a staging copy")?;
+        let chore = Chore::new(node, "Create a staging environment")?;
         let [clone, remove] = chore.blocks()?;
         let create = [clone.concat().replace("198.51.100.7", "127.0.0.1")];
         node.fails("c deploy staging", "belongs to service notes_web")?;

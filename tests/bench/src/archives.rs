@@ -123,7 +123,7 @@ impl Run<'_> {
         } else {
             "true"
         };
-        self.inside(&format!("until pg_isready -h 127.0.0.1; do sleep 0.2; done; psql -c \"alter system set archive_command = '{command}'\" -c 'select pg_reload_conf()'"))?;
+        self.inside(&format!("until pg_isready -h 127.0.0.1; do sleep 0.2; done; psql -v ON_ERROR_STOP=1 -c \"alter system set archive_command = '{command}'\" -c 'select pg_reload_conf()'"))?;
         if is_ours {
             self.sh("until clusterctl volume ls | grep 'its log'; do sleep 1; done")?;
         }
@@ -201,12 +201,9 @@ impl Run<'_> {
                     break load.join().map_err(|_| anyhow!("a thread panicked"))?;
                 }
                 // The name of a piece has its time.
-                let newest = "0x$(ls /srv/ours/wal/* | cut -c81-96 | sort | tail -1)";
-                ages[0].push(
-                    self.sh(&format!("echo $((-{newest} + $(date +%s%3N)))"))?
-                        .parse::<f64>()?
-                        / 1_000.0,
-                );
+                let age_ms = "newest=$(ls /srv/ours/wal/* | cut -c81-96 | sort | tail -1)
+                    echo $(($(date +%s%3N) - 0x${newest:?}))";
+                ages[0].push(self.sh(age_ms)?.parse::<f64>()? / 1_000.0);
                 ages[1].push(self.inside("psql -Atc 'select extract(epoch from now() - last_archived_time) from pg_stat_archiver'")?.parse()?);
             }
         })?;
@@ -227,7 +224,7 @@ impl Run<'_> {
     /// Measures from the command until a new server accepts writes.
     fn restores(&self, add: Add<'_>) -> Result<()> {
         let (rows, time) = (self.inside(COUNT)?, self.sh("date -u '+%F %T.%3N+00'")?);
-        self.inside("psql -c 'drop table pgbench_history' -c checkpoint; pgbackrest check; sync")?;
+        self.inside("psql -v ON_ERROR_STOP=1 -c 'drop table pgbench_history' -c checkpoint; pgbackrest check; sync")?;
         let ours = format!(
             "clusterctl volume restore --at '{time}' --as copy shop_data >&2
             clusterctl run -d --name copy -e PGUSER=postgres -v copy:/var/lib/postgresql/data debian-postgres:17 >&2

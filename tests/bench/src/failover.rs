@@ -31,7 +31,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let stack = json!({
         "services": {"web": {
             "image": IMAGE,
-            "command": ["sh", "-c", SERVICE],
+            "command": ["sh", "-ec", SERVICE],
             "ports": ["8080:80"],
             "volumes": ["data:/data"],
             "deploy": {"placement": {"constraints": ["node.role==worker"]}},
@@ -43,6 +43,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     fs::write(&file, stack.to_string())?;
     manager.run_ok(["clusterctl", "deploy", "-c", &file.to_string_lossy(), "s"])?;
     let first = page(manager)?;
+    ensure!(!first.is_empty(), "the service has written no data");
     let mut runs = Vec::new();
     for _ in 0..REPEATS {
         let home = Node::find(lab.record(), &wait_for_standby(manager, "s_data")?)?;

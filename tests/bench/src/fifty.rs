@@ -1,5 +1,6 @@
 //! Row `fifty`: 50 real nodes, of which only the first has the image.
 
+use super::checks::strict_shell;
 use super::docker::seconds;
 use super::releases::shell;
 use super::{COMMAND, IMAGE, figure::Figure};
@@ -38,7 +39,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
             format!("clusterctl stack ps --format json app | jq 'map(select({filter})) | length'");
         anyhow::Ok(
             lab.node(2)
-                .run_ok(["sh", "-ec", &script])?
+                .run_ok(strict_shell(&script))?
                 .trim()
                 .parse::<u32>()?,
         )

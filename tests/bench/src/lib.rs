@@ -7,6 +7,7 @@ pub mod archives;
 pub mod backups;
 pub mod buildx;
 pub mod changes;
+mod checks;
 pub mod dashboard;
 pub mod databases;
 pub mod docker;

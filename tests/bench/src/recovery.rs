@@ -39,11 +39,15 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     lab.node(1).reboot()?;
     let restic = restic(&server)?;
     let began = Instant::now();
-    run(&lab, &format!(
-        "{restic} restore latest --path /volumes/notes_db --target /srv/floor
-        for id in $({restic} snapshots --path /cluster/layers --json | jq -r '.[].id'); do {restic} restore $id --target /srv/floor; done
+    run(
+        &lab,
+        &format!(
+            "{restic} restore latest --path /volumes/notes_db --target /srv/floor
+        layers=$({restic} snapshots --path /cluster/layers --json | jq -r '.[].id')
+        for id in ${{layers:?}}; do {restic} restore $id --target /srv/floor; done
         sync -f /srv/floor"
-    ))?;
+        ),
+    )?;
     let restic_s = began.elapsed().as_secs_f64();
     run(&lab, "rm -r /srv/floor; sync")?;
 
@@ -51,7 +55,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let steps = run(
         &lab,
         &format!(
-            r#"bash -o pipefail -c 'clusterctl restore --from {} 2>&1 | {WITH_TIMES}'"#,
+            "clusterctl restore --from {} 2>&1 | {WITH_TIMES}",
             server.location("restic")
         ),
     )?;

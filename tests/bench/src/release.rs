@@ -1,5 +1,6 @@
 //! Row `release`: the update of a program that needs time to start, to an image with 300 MB of new layers.
 
+use super::checks::strict_shell;
 use super::docker::{Docker, seconds};
 use super::{IMAGE, NODES, System, figure::Figure};
 use anyhow::{Context, Result};
@@ -20,7 +21,7 @@ const IMAGES: usize = 6;
 const DOWNTIMES: usize = 7;
 
 fn script(system: &dyn System, node: cluster_tests::Node<'_>, text: &str) -> Result<String> {
-    let mut command = node.command(["sh", "-ec", &format!("cd /srv; {text}")])?;
+    let mut command = node.command(strict_shell(&format!("cd /srv; {text}")))?;
     let output = run::with_timeout(&mut command, b"", LIMIT)?.checked();
     Ok(output.with_context(|| system.name())?.stdout)
 }
@@ -125,7 +126,7 @@ pub fn measure(
 /// Creates or updates the service with the command that users of the system run, and returns when that has ended.
 fn deploy(system: &dyn System, image: &str, program: &str, is_new: bool) -> Result<String> {
     if system.name() == "ours" {
-        let service = json!({"image": image, "command": ["sh", "-c", program], "healthcheck": {"test": HEALTH, "start_period": "1m"}, "deploy": {"replicas": NODES}});
+        let service = json!({"image": image, "command": ["sh", "-ec", program], "healthcheck": {"test": HEALTH, "start_period": "1m"}, "deploy": {"replicas": NODES}});
         let file = json!({"services": {"t": service}});
         return script(
             system,
@@ -141,7 +142,7 @@ fn deploy(system: &dyn System, image: &str, program: &str, is_new: bool) -> Resu
         true => docker.cli(&Vec::from_iter(
             options
                 .split(' ')
-                .chain([HEALTH, image, "sh", "-c", program]),
+                .chain([HEALTH, image, "sh", "-ec", program]),
         )),
         false => docker.cli(&["service", "update", "-q", "--image", image, "app"]),
     }
@@ -156,7 +157,7 @@ fn downtimes(system: &dyn System, docker: &Docker) -> Result<Vec<f64>> {
         ("single", "type=bind,src=/srv", program),
     ] {
         let options = format!(
-            "service create -q --name {name} --constraint node.hostname==node1 --update-monitor 1s --mount {mount},dst=/data {IMAGE} sh -c"
+            "service create -q --name {name} --constraint node.hostname==node1 --update-monitor 1s --mount {mount},dst=/data {IMAGE} sh -ec"
         );
         docker.cli(&Vec::from_iter(options.split(' ').chain([command])))?;
     }

@@ -1,23 +1,26 @@
-# shellcheck shell=sh
+# shellcheck shell=bash
 # Writes the storage of a registry with app:old, which is the image in $BASE, and app:new1 to app:new$COUNT. Each of those
 # adds three layers of 100 MB that no other has.
 store=registry/docker/registry/v2
 app=$store/repositories/app
 
 sum() { sha256sum "$1" | cut -d ' ' -f 1; }
-link() { mkdir -p "$1" && printf 'sha256:%s' "$2" >"$1/link"; }
+link() { mkdir -p "$1"; printf 'sha256:%s' "$2" >"$1/link"; }
 
 # Stores a file as a blob, and prints its descriptor with this media type.
 blob() {
     id=$(sum "$1")
     folder=$store/blobs/sha256/$(printf %.2s "$id")/$id
-    mkdir -p "$folder" && cp "$1" "$folder/data" && link "$app/_layers/sha256/$id" "$id"
+    mkdir -p "$folder"
+    cp "$1" "$folder/data"
+    link "$app/_layers/sha256/$id" "$id"
     jq -n --arg type "application/vnd.oci.image.$2" "{mediaType: \$type, digest: \"sha256:$id\", size: $(wc -c <"$1")}"
 }
 
 layer() {
     echo "\"sha256:$(sum layer.tar)\"" >>ids
-    gzip -1 <layer.tar >layer.gz && blob layer.gz layer.v1.tar+gzip >>layers
+    gzip -1 <layer.tar >layer.gz
+    blob layer.gz layer.v1.tar+gzip >>layers
 }
 
 tag() {
@@ -30,18 +33,23 @@ tag() {
     link "$app/_manifests/tags/$1/current" "$(sum manifest)"
 }
 
-for name in $(tar -xOf "$BASE" manifest.json | jq -r '.[0].Layers[]'); do
-    tar -xOf "$BASE" "$name" | gzip -dcf >layer.tar && layer
+names=$(tar -xOf "$BASE" manifest.json | jq -r '.[0].Layers[]')
+for name in $names; do
+    tar -xOf "$BASE" "$name" | gzip -dcf >layer.tar
+    layer
 done
 tag old
-mkdir base && cp ids layers base
+mkdir base
+cp ids layers base
 # Each layer has 1,000 files, which compress to a little more than half.
 for image in $(seq "$COUNT"); do
     cp base/* .
     for number in 1 2 3; do
         mkdir "part$number"
         head -c 50000000 /dev/urandom | basenc --base16 -w 0 | split -b 100000 -a 3 - "part$number/"
-        tar -cf layer.tar "part$number" && layer && rm -r "part$number"
+        tar -cf layer.tar "part$number"
+        layer
+        rm -r "part$number"
     done
     tag "new$image"
 done

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use super::checks::strict_shell;
 use super::{IMAGE, figure::Figure, memory, volumes::Samples};
 use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
@@ -60,11 +61,7 @@ pub(super) fn up(bin_dir: &Path, nodes: usize) -> Result<Lab> {
 /// Runs a script in the folder `/srv` of the first node.
 pub(super) fn shell(lab: &Lab, script: &str) -> Result<cluster_tests::Output> {
     let script = format!("cd /srv; exec 2>&1; {script}");
-    run::with_timeout(
-        &mut lab.node(1).command(["sh", "-ec", &script])?,
-        &[],
-        LIMIT,
-    )
+    run::with_timeout(&mut lab.node(1).command(strict_shell(&script))?, &[], LIMIT)
 }
 
 fn deploy(
@@ -78,7 +75,7 @@ fn deploy(
 services:
   web:
     image: {image}
-    command: [sh, -c, '{command}']
+    command: [sh, -ec, '{command}']
     stop_signal: SIGQUIT
     environment: {{RELEASE: {name}}}
     volumes: ['/usr:/usr:ro']
@@ -87,7 +84,7 @@ services:
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
     x-routes: ['{URL} -> {port}']
     deploy: {{replicas: {replicas}, update_config: {{order: {order}}}}}
-  migrate: {{image: '{IMAGE}', command: [sh, -c, '{migration}'], environment: {{RELEASE: {name}}}}}
+  migrate: {{image: '{IMAGE}', command: [sh, -ec, '{migration}'], environment: {{RELEASE: {name}}}}}
 configs:
   nginx.conf:
     content: 'daemon off; user root; events {{}} http {{ access_log off; server {{ listen 80; return 200 page; }} }}'
@@ -162,6 +159,17 @@ fn number(lab: &Lab, script: &str) -> Result<f64> {
         .with_context(|| format!("{script}: {text}"))
 }
 
+/// Returns the disk usage of folders of the daemon. Retries, because `du` fails if a file is removed while it runs.
+fn disk_kib(lab: &Lab, folders: &str) -> Result<f64> {
+    let script = format!("cd /var/lib/clusterd; du -sxck {folders} | tail -1 | cut -f1");
+    let mut kib = 0.0;
+    wait_for("du succeeds", LIMIT, || {
+        kib = number(lab, &script)?;
+        Ok(true)
+    })?;
+    Ok(kib)
+}
+
 /// Measures a rollback of ten services, and the node after twenty deploys, a thousand, and two thousand.
 pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
     const IMAGES: &str = "clusterctl images -aq | sort -u";
@@ -200,24 +208,18 @@ pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
         wait_for("ten builds and project files are left", LIMIT, is_collected)?;
         let daemon = lab.node(1).clusterd()?.context("clusterd has ended")?;
         let state = "clusterctl backup --generate-key --force state >/dev/null 2>&1; wc -c <state";
-        let disk = |folders: &str| {
-            number(
-                &lab,
-                &format!("cd /var/lib/clusterd; du -sxck {folders} | tail -1 | cut -f1"),
-            )
-        };
         let row = |name: &str| format!("releases-{release}-{name}");
         samples.add(vec![
             (row("state"), "KiB", number(&lab, state)? / 1024.0),
             (
                 row("images-and-files"),
                 "KiB",
-                disk("images project-files")?,
+                disk_kib(&lab, "images project-files")?,
             ),
-            (row("logs"), "KiB", disk("containers")?),
-            (row("events"), "KiB", disk("raft/events")?),
-            (row("raft"), "KiB", disk("raft")?),
-            (row("disk"), "KiB", disk(".")?),
+            (row("logs"), "KiB", disk_kib(&lab, "containers")?),
+            (row("events"), "KiB", disk_kib(&lab, "raft/events")?),
+            (row("raft"), "KiB", disk_kib(&lab, "raft")?),
+            (row("disk"), "KiB", disk_kib(&lab, ".")?),
             (row("memory"), "MiB", memory::anonymous_mib(daemon.pid)?),
         ]);
     }

@@ -90,7 +90,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     ))?;
     let daemon = lab.node(1).clusterd()?.context("no daemon")?.pid;
     let index = || {
-        anyhow::Ok(ok("curl -s --noproxy '*' 127.0.0.1:9324/metrics | sed -n 's/^clusterd_raft_applied_index //p'")?.parse::<f64>()?)
+        anyhow::Ok(ok("curl -fsS --noproxy '*' 127.0.0.1:9324/metrics | sed -n 's/^clusterd_raft_applied_index //p'")?.parse::<f64>()?)
     };
     let percent = || {
         let before = cpu_seconds(daemon)?;

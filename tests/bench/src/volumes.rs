@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::checks::strict_shell;
 use super::{IMAGE, docker::seconds, figure::Figure, memory};
 use cluster_tests::{Lab, Node, paths, run, wait_for};
 
@@ -44,7 +45,7 @@ wait"#;
 const SSHD: &str = r#"
 ssh-keygen -q -t ed25519 -N '' -f host_key
 ssh-keygen -q -t ed25519 -N '' -f key
-echo "$address $(cat host_key.pub)" >known_hosts
+sed "s/^/$address /" host_key.pub >known_hosts
 printf '%s\n' 'root:*:0:0::/srv:/bin/sh' 'sshd:*:100:65534::/run/sshd:/bin/false' >passwd
 printf '%s\n' "ListenAddress $address" "HostKey $PWD/host_key" "AuthorizedKeysFile $PWD/key.pub" \
     'AuthenticationMethods publickey' 'StrictModes no' 'PidFile none' >sshd_config
@@ -294,7 +295,8 @@ impl Setup {
 /// Runs a script in the lab's folder, and returns its output.
 pub(super) fn sh(lab: &Lab, node: Node<'_>, script: &str) -> Result<String> {
     let dir = lab.record().dir()?.display().to_string();
-    let mut command = node.command(["sh", "-ec", &format!("cd \"$0\"\n{script}"), &dir])?;
+    let mut command = node.command(strict_shell(&format!("cd \"$0\"\n{script}")))?;
+    command.arg(dir);
     Ok(run::with_timeout(&mut command, b"", LIMIT)?
         .checked()?
         .stdout)

@@ -78,7 +78,7 @@ impl Site {
         let stack = json!({
             "services": {
                 "web": {
-                    "image": IMAGE, "command": ["sh", "-c", start], "stop_signal": "SIGQUIT",
+                    "image": IMAGE, "command": ["sh", "-ec", start], "stop_signal": "SIGQUIT",
                     "environment": {"VERSION": version}, "volumes": ["/usr:/usr:ro"], "configs": ["backend.conf"],
                     "deploy": {
                         "replicas": replicas, "update_config": {"order": "stop-first", "monitor": "100ms"},

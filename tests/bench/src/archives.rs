@@ -23,7 +23,7 @@ use super::backups::variables;
 use super::docker::seconds;
 use super::figure::Figure;
 use super::memory::anonymous_mib;
-use super::postgres::{SIZE_COMMAND, checked_megabytes};
+use super::postgres::{SIZE_COMMAND, checked_megabytes, checked_transactions};
 use super::volumes::{Samples, divisor, sh};
 use cluster_tests::{Lab, paths, s3::S3Server};
 
@@ -81,6 +81,12 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
 /// Takes the name, the unit and the value of a sample.
 type Add<'a> = &'a mut dyn FnMut(&str, &'static str, f64);
 
+/// Result of one run of pgbench.
+struct Transactions {
+    per_second: f64,
+    committed: f64,
+}
+
 struct Run<'a> {
     lab: &'a Lab,
     stack: &'a str,
@@ -130,7 +136,7 @@ impl Run<'_> {
         self.inside("psql -c checkpoint; sync").map(drop)
     }
 
-    fn pgbench(&self, seconds: u64) -> Result<f64> {
+    fn pgbench(&self, seconds: u64) -> Result<Transactions> {
         let output = self.inside(&format!(
             "pgbench --no-vacuum --client 4 --time {}",
             seconds.div_ceil(self.divisor)
@@ -138,7 +144,10 @@ impl Run<'_> {
         let rate = output
             .lines()
             .find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
-        rate.context(output)
+        Ok(Transactions {
+            committed: checked_transactions(&output)?,
+            per_second: rate.context(output)?,
+        })
     }
 
     /// Loads three databases in turn. With one, each of our rounds would follow a first backup, and measure that backup's writes.
@@ -164,11 +173,9 @@ impl Run<'_> {
         }
         for _ in 0..ROUNDS {
             for (name, run) in &runs {
-                add(
-                    &format!("transactions{name}"),
-                    "/s",
-                    run.pgbench(ROUND_SECONDS)?,
-                );
+                let load = run.pgbench(ROUND_SECONDS)?;
+                add(&format!("transactions{name}"), "/s", load.per_second);
+                add(&format!("committed{name}"), "requests", load.committed);
                 // The last upload must not slow down the next database.
                 run.inside("psql -c checkpoint; sleep 3; sync")?;
             }
@@ -193,7 +200,7 @@ impl Run<'_> {
         };
         let (start, mut ages) = (position()?, [Vec::new(), Vec::new()]);
         add("memory-before", "MiB", anonymous_mib(daemon)?);
-        thread::scope(|scope| {
+        let transactions = thread::scope(|scope| {
             let load = scope.spawn(|| self.pgbench(LONG_SECONDS));
             loop {
                 thread::sleep(Duration::from_millis(4_700));
@@ -207,6 +214,7 @@ impl Run<'_> {
                 ages[1].push(self.inside("psql -Atc 'select extract(epoch from now() - last_archived_time) from pg_stat_archiver'")?.parse()?);
             }
         })?;
+        add("long-committed", "requests", transactions.committed);
         add("memory-after", "MiB", anonymous_mib(daemon)?);
         add("log", "MiB", (position()? - start) / f64::from(1 << 20));
         for (name, mut ages) in ["", "-pgbackrest"].into_iter().zip(ages) {

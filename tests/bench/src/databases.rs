@@ -9,13 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
 
 use super::backups::{mount_xfs, restic, variables};
 use super::docker::seconds;
 use super::figure::Figure;
-use super::postgres::{SCALE_BYTES, SIZE_COMMAND, checked_megabytes};
+use super::postgres::{SCALE_BYTES, SIZE_COMMAND, checked_megabytes, checked_transactions};
 use super::volumes::{Sample, Samples, divisor, sh};
 use cluster_tests::{Lab, paths, s3::S3Server};
 
@@ -35,11 +35,12 @@ const ROUND_REST: Duration = Duration::from_secs(10);
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 const DUMP: &str = "pg_dumpall -h 127.0.0.1 -U postgres";
 
-/// Runs pgbench while a file exists. Prints its transactions a second, and the times at which the server has answered a query
-/// that needs no disk.
+/// Runs pgbench while a file exists. Prints its reports, and the times at which the server has answered a query
+/// that needs no disk. Fails if that query has stopped repeating, which would hide later pauses.
 const LOAD: &str = r"
 printf '%s\n' 'select extract(epoch from clock_timestamp()) \watch 0.02' | psql -At >/tmp/ticks &
-while [ -e /srv/load ]; do pgbench --no-vacuum --client 4 --time 5 | grep '^tps'; done
+while [ -e /srv/load ]; do pgbench --no-vacuum --client 4 --time 5; done
+kill -0 $!
 cat /tmp/ticks";
 
 /// Measures one size on one file system.
@@ -71,7 +72,7 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     let megabytes = checked_megabytes(&run.client(SIZE_COMMAND)?, bytes.div_ceil(SCALE_BYTES))?;
     samples.add(vec![run.sample("-database", "MB", megabytes)]);
     if !is_xfs {
-        samples.add(run.dumps()?);
+        samples.add(run.dumps(bytes)?);
     }
     run.deploy(json!({"x-standby": {"every": "1h"}}))?;
     run.client("until pg_isready; do sleep 0.2; done")?;
@@ -144,6 +145,11 @@ impl Run<'_> {
             read_load(&output).with_context(|| format!("pgbench printed {output}"))?;
         Ok(vec![
             self.sample(&format!("{variant}-transactions"), "/s", rate),
+            self.sample(
+                &format!("{variant}-committed"),
+                "requests",
+                checked_transactions(&output)?,
+            ),
             self.sample(&format!("{variant}-longest-pause"), "s", pause_s),
         ])
     }
@@ -176,7 +182,7 @@ impl Run<'_> {
     }
 
     /// Saves the same dump into two new repositories. restic reads it from `docker exec` on the database's node.
-    fn dumps(&self) -> Result<Vec<Sample>> {
+    fn dumps(&self, database_bytes: u64) -> Result<Vec<Sample>> {
         let server = S3Server::start(self.lab)?;
         let create = format!(
             "clusterctl repository create bench {}",
@@ -193,7 +199,22 @@ impl Run<'_> {
             self.sh(2, &format!("{dump} | wc -c"))
                 .map(|text| bytes = text)
         })?;
-        let ours_s = seconds(|| self.clusterctl("volume backup shop_data"))?;
+        let start = Instant::now();
+        let saved = self.clusterctl("volume backup --format json shop_data")?;
+        let ours_s = start.elapsed().as_secs_f64();
+        let saved: Value = serde_json::from_str(&saved)?;
+        ensure!(
+            saved["volumes"][0]["dump"] == true,
+            "the backup is not a dump: {saved}"
+        );
+        let saved_bytes = saved["bytes"].as_u64().context("the backup has no size")?;
+        // A row of pgbench takes about 95 bytes in a dump, and 157 in the database.
+        for dump_bytes in [bytes.trim().parse::<u64>()?, saved_bytes] {
+            ensure!(
+                dump_bytes > database_bytes / 2,
+                "a dump has only {dump_bytes} of the database's {database_bytes} bytes"
+            );
+        }
         let piped = format!("{}; {dump} | {restic} backup --stdin", variables());
         let restic_s = seconds(|| self.sh(2, &piped))?;
         Ok(vec![

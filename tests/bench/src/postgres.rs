@@ -1,4 +1,4 @@
-//! Checks that the set-up of a benchmark has filled its database.
+//! Checks that the set-up of a benchmark has filled its database, and that pgbench has succeeded.
 
 use anyhow::{Context, Result, ensure};
 
@@ -20,4 +20,19 @@ pub fn checked_megabytes(printed: &str, scale: u64) -> Result<f64> {
         "the database has {bytes} bytes, and should have {expected}"
     );
     Ok(bytes as f64 / 1e6)
+}
+
+/// Returns the number of transactions in the output of one or more runs of pgbench. Fails if there are none, or if one has failed.
+pub fn checked_transactions(printed: &str) -> Result<f64> {
+    let mut transactions: u32 = 0;
+    for line in printed.lines() {
+        if let Some(count) = line.strip_prefix("number of transactions actually processed: ") {
+            transactions += count.parse::<u32>()?;
+        }
+        if let Some(count) = line.strip_prefix("number of failed transactions: ") {
+            ensure!(count.starts_with("0 "), "{count} transactions have failed");
+        }
+    }
+    ensure!(transactions > 0, "pgbench has committed nothing: {printed}");
+    Ok(transactions.into())
 }

@@ -49,6 +49,8 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         ),
     )?;
     let restic_s = began.elapsed().as_secs_f64();
+    let floor_bytes = run(&lab, "du -sb /srv/floor/volumes/notes_db | cut -f1")?;
+    let floor_megabytes = checked_megabytes(&floor_bytes, 64)?;
     run(&lab, "rm -r /srv/floor; sync")?;
 
     let began = Instant::now();
@@ -82,6 +84,12 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
             ours_s / (restic_s + start_s),
         ),
         ("recovery-database".into(), "MB", megabytes),
+        ("recovery-floor-database".into(), "MB", floor_megabytes),
+        (
+            "recovery-committed".into(),
+            "requests",
+            rows.parse::<f64>()?,
+        ),
     ]);
     Ok(samples.figures())
 }

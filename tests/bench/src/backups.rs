@@ -6,7 +6,7 @@
 
 use std::{fs, path::Path, thread, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::docker::seconds;
@@ -48,6 +48,8 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
         if script.is_empty() {
             samples.add(run.restic()?);
         }
+        // The service exits at its first error, so it has also rewritten its files between the backups.
+        samples.add(setup.checked_data(row)?);
     }
     Ok(samples.figures())
 }
@@ -96,6 +98,25 @@ impl Run<'_> {
         seconds(work)
     }
 
+    /// Returns the size of a snapshot and the growth of the repository. Fails if the snapshot is smaller than the volume.
+    fn checked_snapshot(&self, variant: &str, saved: &Value) -> Result<[Sample; 2]> {
+        let bytes = saved["bytes"]
+            .as_u64()
+            .context("the snapshot has no bytes")?;
+        let added = saved["bytes_added"]
+            .as_f64()
+            .context("the snapshot has no bytes_added")?;
+        ensure!(
+            bytes >= self.setup.bytes(),
+            "the snapshot is incomplete: {saved}"
+        );
+        let row = format!("backup-{}{variant}", self.name);
+        Ok([
+            (format!("{row}-size"), "MB", bytes as f64 / 1e6),
+            (format!("{row}-added"), "MB", added / 1e6),
+        ])
+    }
+
     fn ours(&self, with_restore: bool) -> Result<Vec<Sample>> {
         let (setup, location) = (self.setup, self.server.location("ours"));
         let create = format!(
@@ -111,6 +132,7 @@ impl Run<'_> {
                 Ok(())
             })?;
             let saved: Value = serde_json::from_str(&output)?;
+            samples.extend(self.checked_snapshot(variant, &saved)?);
             let field_s = |key| {
                 let ms = saved[key]
                     .as_f64()
@@ -151,6 +173,9 @@ impl Run<'_> {
         let restore_s = restic("restore latest --target /srv/restored")?;
         // Our restore ends only when the files are on the disk.
         let sync_s = seconds(|| sh(SYNC))?;
+        let holder = self.setup.source().holder_pid()?;
+        let restored = format!("/proc/{holder}/root/srv/restored{VOLUMES}/old_data/_data");
+        self.setup.check_files(Path::new(&restored))?;
         sh("rm -r /srv/restored /srv/cache")?;
         Ok(vec![
             self.row("backup", "-restic", first_s),

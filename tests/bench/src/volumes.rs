@@ -30,13 +30,15 @@ const FILES_PER_FOLDER: u64 = 100;
 
 /// Rewrites the first `$BYTES` of 1 % of the files, with a pause of a second after each pass. All nodes have the same
 /// uptime, which has a resolution of 10 ms.
+///
+/// The script runs without pipefail, because `base64` always ends with SIGPIPE. [`Setup::checked_data`] detects an empty block.
 const SERVICE: &str = r#"
 note() { read now rest </proc/uptime; echo "$1 $now" >>/data/times; }
 trap 'note stop; exit 0' TERM
 note start
 while :; do
     block=$(base64 /dev/urandom | head -c "$BYTES")
-    for file in /data/*/0; do [ -f "$file" ] && echo -n "$block" 1<>"$file"; done
+    for file in /data/*/0; do if [ -f "$file" ]; then echo -n "$block" 1<>"$file"; fi; done
     sleep 1
 done &
 wait"#;
@@ -152,6 +154,11 @@ impl Setup {
         Ok(setup)
     }
 
+    /// Returns the total size of the files that [`Self::check_files`] expects.
+    pub fn bytes(&self) -> u64 {
+        self.files * self.file_bytes
+    }
+
     pub fn source(&self) -> Node<'_> {
         self.lab.node(self.source)
     }
@@ -182,7 +189,7 @@ impl Setup {
         let file = json!({
             "services": {"t": {
                 "image": IMAGE,
-                "command": ["sh", "-c", SERVICE.replace('$', "$$")],
+                "command": ["sh", "-ec", SERVICE.replace('$', "$$")],
                 "environment": {"BYTES": self.file_bytes.min(VOLUME_BYTES / FILES)},
                 "volumes": ["data:/data"],
                 "deploy": {"placement": {"constraints": constraints}},
@@ -229,8 +236,43 @@ impl Setup {
         Ok(())
     }
 
+    /// Returns the size of the source volume and the number of files that change. Fails if a file is incomplete, or if the
+    /// service has restarted or doesn't rewrite its files.
+    pub fn checked_data(&self, prefix: &str) -> Result<Vec<Sample>> {
+        let volume = self.volume(self.source(), "old")?;
+        self.check_files(&volume)?;
+        let before = self.rewritten_prefixes(&volume)?;
+        wait_for("the service rewrites its files", START_LIMIT, || {
+            let after = self.rewritten_prefixes(&volume)?;
+            Ok(before.iter().zip(&after).all(|(old, new)| old != new))
+        })?;
+        let events = fs::read_to_string(volume.join("times"))?;
+        ensure!(
+            events.lines().count() == 1,
+            "the service has restarted: {events}"
+        );
+        let megabytes = self.bytes() as f64 / 1e6;
+        Ok(vec![
+            (format!("{prefix}-size"), "MB", megabytes),
+            (format!("{prefix}-count"), "files", self.files as f64),
+            (format!("{prefix}-rewritten"), "files", before.len() as f64),
+        ])
+    }
+
+    /// Returns the first bytes of each file that the service rewrites.
+    fn rewritten_prefixes(&self, volume: &Path) -> Result<Vec<[u8; 16]>> {
+        let mut prefixes = Vec::new();
+        for folder in 0..self.files.div_ceil(FILES_PER_FOLDER) {
+            let mut prefix = [0; 16];
+            File::open(file(volume, folder * FILES_PER_FOLDER))?.read_exact(&mut prefix)?;
+            prefixes.push(prefix);
+        }
+        Ok(prefixes)
+    }
+
     /// Gives the target an sshd and the stopped stack `new` with an empty volume.
     fn prepare_rsync(&self) -> Result<()> {
+        self.checked_data("volumes")?;
         let target = self.target();
         self.deploy("new", &[format!("node.hostname=={}", target.name())])?;
         self.event_s(target, "new", 0)?;
@@ -248,6 +290,7 @@ impl Setup {
         self.prepare_rsync()?;
         let copy = seconds(|| self.sh(self.source(), RSYNC))?;
         let sync = seconds(|| self.sh(self.target(), SYNC))?;
+        self.check_files(&self.volume(self.target(), "new")?)?;
         Ok(vec![
             ("volumes-first-copy-rsync".into(), "s", copy),
             ("volumes-first-copy-rsync-synced".into(), "s", copy + sync),
@@ -269,6 +312,7 @@ impl Setup {
     }
 
     fn move_volume(&self, prefix: &str) -> Result<Vec<Sample>> {
+        let data = self.checked_data(prefix)?;
         let mut daemons = Vec::new();
         for (side, node) in [("source", self.source()), ("target", self.target())] {
             let pid = node.clusterd()?.context("clusterd has ended")?.pid;
@@ -288,6 +332,7 @@ impl Setup {
             let growth = memory::peak_mib(pid)? - before;
             samples.push((format!("{prefix}-memory-{side}"), "MiB", growth));
         }
+        samples.extend(data);
         Ok(samples)
     }
 }

@@ -21,6 +21,7 @@ use serde_json::{Map, json};
 
 use super::{
     IMAGE,
+    checks::checked_tasks,
     figure::{Figure, p99},
     ports::deploy,
 };
@@ -47,6 +48,9 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         let mut cluster = Cluster::up(bin_dir, services)?;
         let (all, cpu) = cluster.shared()?;
         let one = cluster.preferred()?;
+        let tasks = checked_tasks(cluster.lab.node(1), "many", cluster.replicas.iter().sum())?;
+        let row = format!("port-change-{services}-tasks");
+        figures.extend(Figure::of(&row, "ours", "tasks", &[tasks]));
         let rows = [
             ("cpu", vec![cpu]),
             ("all-nodes", all),

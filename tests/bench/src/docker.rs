@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::checks::checked_count;
 use super::{IMAGE, System, figure::Figure, http, memory};
 use cluster_tests::run;
 
@@ -136,6 +137,10 @@ pub fn measure(
         "ms",
         &repeat_ms(REPEATS, || docker.exec_echo(&ids[0]))?,
     )?;
+    let listed = docker.cli(&["ps", "-q", "--no-trunc"])?;
+    let running = ids.iter().filter(|id| listed.contains(id.as_str())).count();
+    let running = checked_count("running containers", running, CONTAINERS)?;
+    report("docker-containers", "tasks", &[running])?;
     let remove: Vec<&str> = ["rm", "-f"]
         .into_iter()
         .chain(ids.iter().map(String::as_str))

@@ -1,6 +1,6 @@
 //! Row `fifty`: 50 real nodes, of which only the first has the image.
 
-use super::checks::strict_shell;
+use super::checks::{checked_tasks, strict_shell};
 use super::docker::seconds;
 use super::releases::shell;
 use super::{COMMAND, IMAGE, figure::Figure};
@@ -34,6 +34,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     )?
     .checked()?;
     let deploy = seconds(|| shell(&lab, "clusterctl deploy app")?.checked())?;
+    let tasks = checked_tasks(lab.node(2), "app", SERVICES * NODES)?;
     let count = |filter: &str| {
         let script =
             format!("clusterctl stack ps --format json app | jq 'map(select({filter})) | length'");
@@ -60,6 +61,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     })?;
     let figures = [
         ("fifty-deploy", "s", deploy),
+        ("fifty-tasks", "tasks", tasks),
         ("fifty-rejected", "tasks", rejected.into()),
         ("fifty-loss", "s", recovery),
     ];

@@ -12,7 +12,7 @@ pub struct Figure {
     pub system: String,
     /// Median of the runs.
     pub value: f64,
-    /// `s`, `ms`, `MiB`, `Gbit/s`, `%`, `/s`, `B/B`, `tasks` or `requests`.
+    /// `s`, `ms`, `MiB`, `Gbit/s`, `%`, `/s`, `B/B`, `MB`, or the things that are counted, such as `tasks`.
     pub unit: &'static str,
     /// Value of each run.
     pub runs: Vec<f64>,

@@ -18,6 +18,7 @@ use planner::refusal::Refusal;
 use prost::Message;
 use serde_json::json;
 
+use super::checks::checked_objects;
 use super::figure::{Figure, median};
 use super::load::{self, Call};
 use super::{COMMAND, IMAGE, releases, writes};
@@ -170,6 +171,8 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         "until clusterctl exec shop_s2 true; do sleep 0.2; done",
     )?
     .checked()?;
+    let expected = stacks.iter().map(|stack| stack.services.len()).sum();
+    let service_count = checked_objects(lab.node(1), "service", expected)?;
 
     let stacks: Vec<_> = (1..=RUNS)
         .map(|it| stack("shop", 3, 1, it))
@@ -180,6 +183,12 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         .map(|it| model.deploy(it))
         .collect::<Result<_>>()?;
     let mut figures = Vec::from(shares("deploy", &deploys.latencies_ms, &guards)?);
+    figures.push(Figure::of(
+        "guard-services",
+        "ours",
+        "services",
+        &[service_count],
+    ));
 
     let owners: [(_, fn(_) -> _); 3] = [
         ("create", |it| format!("new{it}")),
@@ -207,12 +216,13 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     Ok(figures.into_iter().flatten().collect())
 }
 
-fn shares(change: &str, requests: &[f64], guards: &[f64]) -> Result<[Option<Figure>; 3]> {
+fn shares(change: &str, requests: &[f64], guards: &[f64]) -> Result<[Option<Figure>; 4]> {
     let (request, guard) = median(requests).zip(median(guards)).context("no runs")?;
     let figure =
         |name, unit, value| Figure::of(&format!("guard-{change}-{name}"), "ours", unit, &[value]);
     Ok([
         figure("request", "ms", request),
+        figure("succeeded", "requests", requests.len() as f64),
         figure("alone", "ms", guard),
         figure("share", "%", 100.0 * guard / request),
     ])

@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use api::proto::HistoryRequest;
 
+use super::checks::checked_tasks;
 use super::{IMAGE, figure::Figure, memory};
 use cluster_tests::{Lab, Node, blackbox::calls::control, paths, run};
 
@@ -48,10 +49,13 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let share = (recording_time(pids[0])? - before).div_duration_f64(start.elapsed());
     read_all(&labs[0].node(1), services)?;
     let more_mib = memory::anonymous_mib(pids[0])? - memory::anonymous_mib(pids[1])?;
+    let tasks = checked_tasks(labs[0].node(1), "s", services)?;
+    checked_tasks(labs[1].node(1), "s", services)?;
 
     let figures = [
         Figure::of("history-100-cpu", "ours", "%", &[share * 100.0]),
         Figure::of("history-100-memory", "ours", "MiB", &[more_mib]),
+        Figure::of("history-100-tasks", "ours", "tasks", &[tasks]),
     ];
     Ok(figures.into_iter().flatten().collect())
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::{
     NODES, System, Task, backups, buildx, docker, failover, figure::Figure, floor, images, loss,
@@ -119,6 +119,11 @@ pub fn measure(
                 &system.daemons_mib()?,
             ))?;
             let shims = system.shims()?;
+            ensure!(
+                shims.len() >= 100,
+                "found only {} of 100 shims",
+                shims.len()
+            );
             let all = |of: fn(i32) -> Result<f64>| {
                 shims.iter().map(|pid| of(*pid)).collect::<Result<Vec<_>>>()
             };
@@ -135,6 +140,18 @@ pub fn measure(
                 &all(memory::proportional_mib)?,
             ))?;
         }
+        // The removal ends when no container is found, so the count must include all of them.
+        let containers = system.containers()?;
+        ensure!(
+            containers >= 100,
+            "found only {containers} of 100 containers"
+        );
+        found(Figure::of(
+            "deploy-overlay-100-containers",
+            name,
+            "tasks",
+            &[containers as f64],
+        ))?;
         let seconds = remove(system, "b100")?;
         if rows.contains(&"remove-100") {
             found(Figure::of("remove-100", name, "s", &[seconds]))?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::checks::strict_shell;
+use super::checks::{checked_tasks, strict_shell};
 use super::{IMAGE, figure::Figure, memory, volumes::Samples};
 use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
@@ -183,9 +183,11 @@ pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
     let began = Instant::now();
     shell(&lab, "clusterctl stack rollback s")?.checked()?;
     let seconds = began.elapsed().as_secs_f64();
+    let tasks = checked_tasks(lab.node(1), "s", 10)?;
     let added = number(&lab, &format!("{IMAGES} | comm -13 images - | wc -l"))?;
     samples.add(vec![
         ("rollback-10".into(), "s", seconds),
+        ("rollback-10-tasks".into(), "tasks", tasks),
         ("rollback-10-new-images".into(), "images", added),
     ]);
     for release in 4..=last {

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use super::checks::checked_objects;
 use super::{figure::Figure, memory, scale::cpu_seconds, volumes::Samples};
 pub use changes::failed_requests;
 use clients::Protocol;
@@ -98,6 +99,13 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         filled.with_context(|| format!("routes{}", target.suffix))?;
     }
     let mut samples = Samples::default();
+    for (row, site, expected) in [
+        ("routes-count", &one, 1),
+        ("routes-count-1000", &many, MANY_ROUTES),
+    ] {
+        let routes = checked_objects(site.lab.node(1), "route", expected)?;
+        samples.add(vec![(row.into(), "routes", routes)]);
+    }
     for _ in 0..rounds {
         for target in &targets {
             let measured = target.measure(&mut samples);

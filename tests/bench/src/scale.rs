@@ -162,6 +162,7 @@ pub fn agents(bin_dir: &Path) -> Result<Vec<Figure>> {
         Figure::of(&row("processor"), "ours", "%", &[percent]),
         Figure::of(&row("memory"), "ours", "MiB", &[resident]),
         Figure::of(&row("back"), "ours", "s", &[back]),
+        Figure::of(&row("sessions"), "ours", "agents", &[AGENTS as f64]),
     ]
     .into_iter()
     .map(|figure| figure.context("no figure"))

@@ -8,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
+use super::checks::{checked_count, checked_tasks};
 use super::{IMAGE, docker::repeat_ms, figure::Figure, scale::cpu_seconds};
 use cluster_tests::{
     Lab, Node, paths, procfs,
@@ -59,7 +60,21 @@ pub fn plan(bin_dir: &Path) -> Result<Vec<Figure>> {
                 .command(["clusterctl", "deploy", "--plan", "-c", "-", "s"])?;
         run::with_timeout(&mut command, file.as_bytes(), LIMIT)?.checked()
     })?;
-    Ok(Vec::from_iter(Figure::of("plan-100", "ours", "ms", &times)))
+    let planned = checked_count("planned services", planned_services(&lab, &file)?, 100)?;
+    let figures = [
+        Figure::of("plan-100", "ours", "ms", &times),
+        Figure::of("plan-100-services", "ours", "services", &[planned]),
+    ];
+    Ok(figures.into_iter().flatten().collect())
+}
+
+/// Returns the number of services in the plan for a Compose file.
+fn planned_services(lab: &Lab, file: &str) -> Result<usize> {
+    let words = "clusterctl deploy --plan --format json -c - s".split(' ');
+    let mut command = lab.node(1).command(words)?;
+    let output = run::with_timeout(&mut command, file.as_bytes(), LIMIT)?.checked()?;
+    let rows: Vec<serde_json::Value> = serde_json::from_str(&output.stdout)?;
+    Ok(rows.iter().filter(|row| row["kind"] == "service").count())
 }
 
 /// Measures the processor time of clusterd and its shims for 100 containers with a check every second. The time of the
@@ -91,10 +106,18 @@ pub fn health(bin_dir: &Path) -> Result<Vec<Figure>> {
         Ok((cpu_of(&program)? - before) / start.elapsed().as_secs_f64() * 100.0)
     };
     let checked = measure("{test: [CMD, 'true'], interval: 1s}")?;
+    let listed = lab
+        .node(1)
+        .run_ok(["docker", "ps", "-q", "-f", "health=healthy"])?;
+    let healthy = checked_count("healthy containers", listed.lines().count(), 100)?;
     lab.node(1).run_ok(["clusterctl", "stack", "rm", "s"])?;
     let idle = measure("{disable: true}")?;
-    let figures = [("health-100", checked), ("health-100-without", idle)];
-    let figures = figures.map(|(row, percent)| Figure::of(row, "ours", "%", &[percent]));
+    checked_tasks(lab.node(1), "s", 100)?;
+    let figures = [
+        Figure::of("health-100", "ours", "%", &[checked]),
+        Figure::of("health-100-without", "ours", "%", &[idle]),
+        Figure::of("health-100-healthy", "ours", "tasks", &[healthy]),
+    ];
     figures
         .into_iter()
         .collect::<Option<_>>()
@@ -112,7 +135,13 @@ fn cpu_of(program: &fs::Metadata) -> Result<f64> {
         .map(|process| process.id.pid);
     let processes = processes.filter(|pid| is_program(*pid));
     // A check's process may end meanwhile.
-    Ok(processes.filter_map(|pid| cpu_seconds(pid).ok()).sum())
+    let times: Vec<f64> = processes.filter_map(|pid| cpu_seconds(pid).ok()).collect();
+    ensure!(
+        times.len() > 100,
+        "found {} processes, expected the daemon and 100 shims",
+        times.len()
+    );
+    Ok(times.iter().sum())
 }
 
 /// Counts the requests that fail while a service is updated and scaled, and a node is drained, again and again.

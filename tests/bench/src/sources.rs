@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use super::checks::checked_objects;
 use super::releases::shell;
 use super::{IMAGE, figure::Figure, volumes::Samples};
 use cluster_tests::{Lab, git::Repository, paths, wait_for, web::Client};
@@ -99,6 +100,8 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     };
     let (entries, linked) = (index()?, percent()?);
     let writes = index()? - entries;
+    // Each Git link has deployed one service.
+    let stacks = checked_objects(lab.node(1), "service", usize::try_from(STACKS)?)?;
     ok(&format!(
         "for n in $(seq {STACKS}); do clusterctl stack unlink s$n; done"
     ))?;
@@ -106,6 +109,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         ("cpu-linked".into(), "%", linked),
         ("cpu-unlinked".into(), "%", percent()?),
         ("sources-writes".into(), "entries", writes),
+        ("sources-stacks".into(), "stacks", stacks),
     ]);
     Ok(samples.figures())
 }

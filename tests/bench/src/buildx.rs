@@ -4,7 +4,8 @@ use std::{fs, os::unix::fs::symlink, path::Path, process::Command, time::Duratio
 
 use anyhow::Result;
 
-use super::docker::repeat_ms;
+use super::checks::checked_count;
+use super::docker::{Docker, repeat_ms};
 use super::{IMAGE, System, figure::Figure, images};
 use cluster_tests::{paths, run};
 
@@ -53,7 +54,37 @@ pub fn measure(
     write_large_context(&large)?;
     report("buildx-500mb-first", 1, &large, "--no-cache=false")?;
     nix::unistd::syncfs(fs::File::open(&large)?)?;
-    report("buildx-500mb-cached", REPEATS, &large, "--no-cache=false")
+    report("buildx-500mb-cached", REPEATS, &large, "--no-cache=false")?;
+
+    let sizes = copied_file_sizes(system)?;
+    let expected = FOLDERS * FILES_PER_FOLDER;
+    let files = checked_count("files in the image", sizes.len(), expected)?;
+    let bytes = checked_count(
+        "bytes in the image",
+        sizes.iter().sum(),
+        expected * FILE_BYTES,
+    )?;
+    found(Figure::of(
+        "buildx-500mb-count",
+        system.name(),
+        "files",
+        &[files],
+    ))?;
+    found(Figure::of(
+        "buildx-500mb-size",
+        system.name(),
+        "MB",
+        &[bytes / 1e6],
+    ))
+}
+
+/// Returns the size of each file that the last build has copied from the folders of the large context.
+fn copied_file_sizes(system: &dyn System) -> Result<Vec<usize>> {
+    let script = "for folder in /app/*/; do stat -c %s $folder*; done";
+    let words = ["run", "--pull=never", "--rm", "built", "sh", "-ec", script];
+    let printed = Docker::of(system, 1)?.cli(&words)?;
+    let sizes: Result<Vec<usize>, _> = printed.lines().map(str::parse).collect();
+    Ok(sizes?)
 }
 
 fn write_large_context(root: &Path) -> Result<()> {

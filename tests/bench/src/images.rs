@@ -18,6 +18,8 @@ use cluster_tests::{Lab, paths};
 const REPEATS: usize = 3;
 /// Test image to unpack and copy.
 const LARGE: &str = "wordpress";
+/// Minimum size of that image, whose archive has about 145 MB.
+const LARGE_BYTES_MIN: f64 = 100e6;
 /// Name of the image to copy. No registry has that address.
 const COPIED: &str = "127.0.0.1:1/copied:1";
 /// The nine steps that follow `FROM`.
@@ -119,6 +121,8 @@ fn unpack(docker: &Docker, report: Report<'_>) -> Result<()> {
     let size: f64 = docker
         .cli(&["image", "inspect", "-f", "{{.Size}}", &name])?
         .parse()?;
+    ensure!(size >= LARGE_BYTES_MIN, "{name} has only {size} bytes");
+    report("images-size", "MB", &[size / 1e6])?;
     let (mut times, mut synced, mut written) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..REPEATS {
         docker.cli(&["rmi", "-f", &id])?;
@@ -156,6 +160,11 @@ fn copy(system: &dyn System, docker: &Docker, row: &str, report: Report<'_>) -> 
     );
     docker.cli(&["tag", &load(docker)?, COPIED])?;
     docker.cli(&["save", "-o", &archive.display().to_string(), COPIED])?;
+    let bytes = fs::metadata(&archive)?.len();
+    ensure!(
+        bytes as f64 >= LARGE_BYTES_MIN,
+        "the saved image has only {bytes} bytes"
+    );
     let (mut pulls, mut plain) = (Vec::new(), Vec::new());
     for _ in 0..REPEATS {
         sync()?;
@@ -165,6 +174,8 @@ fn copy(system: &dyn System, docker: &Docker, row: &str, report: Report<'_>) -> 
         Docker::of(system, 2)?.cli(&["rmi", COPIED])?;
         sync()?;
         plain.push(seconds(|| tcp_copy(lab, &archive, &received))?);
+        let copied = fs::metadata(&received)?.len();
+        ensure!(copied == bytes, "received {copied} of {bytes} bytes");
         fs::remove_file(&received)?;
     }
     let shares: Vec<f64> = plain
@@ -173,6 +184,7 @@ fn copy(system: &dyn System, docker: &Docker, row: &str, report: Report<'_>) -> 
         .map(|(plain, pull)| 100.0 * plain / pull)
         .collect();
     report(row, "s", &pulls)?;
+    report(&format!("{row}-size"), "MB", &[bytes as f64 / 1e6])?;
     report(&format!("{row}-plain-tcp"), "s", &plain)?;
     report(&format!("{row}-of-plain-tcp"), "%", &shares)
 }

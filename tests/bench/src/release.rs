@@ -1,9 +1,9 @@
 //! Row `release`: the update of a program that needs time to start, to an image with 300 MB of new layers.
 
-use super::checks::strict_shell;
+use super::checks::{checked_count, strict_shell};
 use super::docker::{Docker, seconds};
 use super::{IMAGE, NODES, System, figure::Figure};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{paths, run, server::Server, wait_for};
 use serde_json::json;
 use std::time::Duration;
@@ -19,6 +19,11 @@ const HEALTH: &str = "test -e /ready";
 /// One for each measurement, since a node may still have the layers of an image that was just removed.
 const IMAGES: usize = 6;
 const DOWNTIMES: usize = 7;
+/// Number and minimum size of the layers that `release.sh` adds to each image.
+const NEW_LAYERS: usize = 3;
+const LAYER_BYTES_MIN: u64 = 100_000_000;
+/// Size of the file that is rewritten while the downtimes are measured.
+const WRITTEN_BYTES: usize = 500 << 20;
 
 fn script(system: &dyn System, node: cluster_tests::Node<'_>, text: &str) -> Result<String> {
     let mut command = node.command(strict_shell(&format!("cd /srv; {text}")))?;
@@ -32,7 +37,7 @@ pub fn measure(
     mut found: impl FnMut(Option<Figure>) -> Result<()>,
 ) -> Result<()> {
     let (lab, host) = (system.lab(), system.lab().neighbour()?);
-    script(
+    let layer_sizes = script(
         system,
         host,
         &format!(
@@ -41,6 +46,13 @@ pub fn measure(
             include_str!("release.sh")
         ),
     )?;
+    let megabytes = checked_new_megabytes(&layer_sizes)?;
+    found(Figure::of(
+        "release-new-layers",
+        system.name(),
+        "MB",
+        &[megabytes],
+    ))?;
     let serve = host.command([
         "env",
         "OTEL_TRACES_EXPORTER=none",
@@ -94,6 +106,7 @@ pub fn measure(
             deploy(system, &old, &program, true)?;
             let new = next_image()?;
             let took = seconds(|| deploy(system, &new, &program, false))?;
+            checked_count("running tasks", system.running("app")?, NODES)?;
             let floor = f64::from(ready_s * u32::try_from(NODES)?) + fetch + MONITOR_S;
             found(Figure::of(
                 &format!("release{link}-{ready_s}s"),
@@ -121,6 +134,22 @@ pub fn measure(
         "ms",
         &downtimes(system, &dockers[0])?,
     ))
+}
+
+/// Returns the size of an image's new layers from the output of `release.sh`. Fails if a layer is missing or too small.
+fn checked_new_megabytes(layer_sizes: &str) -> Result<f64> {
+    checked_count(
+        "new layers",
+        layer_sizes.lines().count(),
+        IMAGES * NEW_LAYERS,
+    )?;
+    let mut total_bytes: u64 = 0;
+    for line in layer_sizes.lines() {
+        let bytes: u64 = line.parse()?;
+        ensure!(bytes >= LAYER_BYTES_MIN, "a layer has only {bytes} bytes");
+        total_bytes += bytes;
+    }
+    Ok(total_bytes as f64 / 1e6 / IMAGES as f64)
 }
 
 /// Creates or updates the service with the command that users of the system run, and returns when that has ended.
@@ -165,6 +194,14 @@ fn downtimes(system: &dyn System, docker: &Docker) -> Result<Vec<f64>> {
         docker.cli(&["service", "update", "-q", "--force", "single"])?;
     }
     let text = script(system, system.lab().node(1), "cut -d ' ' -f 1 times")?;
+    checked_count("starts and stops", text.lines().count(), 2 * DOWNTIMES + 1)?;
+    let container = docker.cli(&["ps", "-q", "-f", "name=writer"])?;
+    let written = docker.cli(&["exec", &container, "stat", "-c", "%s", "/data/file"])?;
+    checked_count(
+        "bytes in the writer's file",
+        written.parse()?,
+        WRITTEN_BYTES,
+    )?;
     docker.cli(&["service", "rm", "writer", "single"])?;
     wait_for("the tasks are removed", LIMIT, || {
         Ok(system.containers()? == 0)

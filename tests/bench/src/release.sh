@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Writes the storage of a registry with app:old, which is the image in $BASE, and app:new1 to app:new$COUNT. Each of those
-# adds three layers of 100 MB that no other has.
+# adds three layers of 100 MB that no other has. Prints the bytes of each added layer.
 store=registry/docker/registry/v2
 app=$store/repositories/app
 
@@ -48,6 +48,7 @@ for image in $(seq "$COUNT"); do
         mkdir "part$number"
         head -c 50000000 /dev/urandom | basenc --base16 -w 0 | split -b 100000 -a 3 - "part$number/"
         tar -cf layer.tar "part$number"
+        wc -c <layer.tar
         layer
         rm -r "part$number"
     done

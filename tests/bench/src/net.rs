@@ -63,7 +63,8 @@ pub fn throughput_gbit(client_pid: i32, server_pid: i32, address: &str) -> Resul
         let json: Value = serde_json::from_str(&output.stdout)?;
         let bits = json
             .pointer("/end/sum_received/bits_per_second")
-            .and_then(Value::as_f64);
+            .and_then(Value::as_f64)
+            .filter(|bits| *bits > 0.0);
         Ok(bits.with_context(|| format!("iperf3 printed no throughput: {}", output.stdout))? / 1e9)
     };
     let measured = measure();

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::{
     sched::{CloneFlags, setns},
     sys::socket::{setsockopt, sockopt},
@@ -77,20 +77,15 @@ pub fn published(bin_dir: &Path) -> Result<Vec<Figure>> {
     let entry_node = lab.node(1);
     entry_node.run_ok(["sh", "-c", &manual_mesh()])?;
     let mut rates: [Vec<f64>; 3] = Default::default();
+    let mut counts = Vec::new();
     for _ in 0..REPEATS {
-        rates[0].push(connections(client, task.pid, entry, PORT)?);
-        rates[2].push(connections(
-            client,
-            entry_node.holder_pid()?,
-            entry,
-            MANUAL_PORT + 1,
-        )?);
-        rates[1].push(connections(
-            client,
-            manual.server_pid(),
-            entry,
-            MANUAL_PORT,
-        )?);
+        let published = connections(client, task.pid, entry, PORT)?;
+        counts.push(published.count);
+        rates[0].push(published.per_second);
+        rates[2].push(
+            connections(client, entry_node.holder_pid()?, entry, MANUAL_PORT + 1)?.per_second,
+        );
+        rates[1].push(connections(client, manual.server_pid(), entry, MANUAL_PORT)?.per_second);
     }
     drop(manual);
     let percent = |of: &[f64], to: &[f64]| -> Vec<f64> {
@@ -115,6 +110,7 @@ pub fn published(bin_dir: &Path) -> Result<Vec<Figure>> {
         ("published-own-node-of-vxlan", "%", percent(own, vxlan)),
         ("published-connections-direct", "/s", direct.clone()),
         ("published-connections", "/s", mesh.clone()),
+        ("published-connections-succeeded", "requests", counts),
         ("published-connections-by-hand", "/s", by_hand.clone()),
         (
             "published-connections-of-by-hand",
@@ -151,8 +147,14 @@ fn enter(pid: i32) -> Result<()> {
     Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?)
 }
 
-/// Returns the number of new connections per second from the network of one process to a server in that of another.
-fn connections(client: i32, server: i32, to: Ipv4Addr, port: u16) -> Result<f64> {
+/// Successful connections of one measurement.
+struct Connections {
+    count: f64,
+    per_second: f64,
+}
+
+/// Measures new connections from the network of one process to a server in that of another.
+fn connections(client: i32, server: i32, to: Ipv4Addr, port: u16) -> Result<Connections> {
     let listener = thread::spawn(move || -> Result<TcpListener> {
         enter(server)?;
         Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?)
@@ -187,7 +189,11 @@ fn connections(client: i32, server: i32, to: Ipv4Addr, port: u16) -> Result<f64>
                         connected => connected?,
                     };
                     // The server closes first.
-                    let _ = stream.read(&mut [0; 1]);
+                    let closed = stream.read(&mut [0; 1]);
+                    if ended.load(Ordering::Relaxed) {
+                        break;
+                    }
+                    closed.with_context(|| format!("a connection to {to} has failed"))?;
                     // Without a reset, the port would stay occupied for a minute.
                     let reset = libc::linger {
                         l_onoff: 1,
@@ -214,5 +220,9 @@ fn connections(client: i32, server: i32, to: Ipv4Addr, port: u16) -> Result<f64>
         .map_err(|_| anyhow::anyhow!("the server panicked"))?;
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
     let count = count.load(Ordering::Relaxed) as f64;
-    Ok(count / seconds)
+    ensure!(count > 0.0, "no connection to {to}:{port} has succeeded");
+    Ok(Connections {
+        count,
+        per_second: count / seconds,
+    })
 }

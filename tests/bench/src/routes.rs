@@ -11,7 +11,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::checks::checked_objects;
+use super::checks::{checked_count, checked_objects};
 use super::{figure::Figure, memory, scale::cpu_seconds, volumes::Samples};
 pub use changes::failed_requests;
 use clients::Protocol;
@@ -66,9 +66,11 @@ impl Target {
         let http2 = clients::load(self, Protocol::Http2, SECONDS)?;
         let values = [
             ("http1", "/s", http1.per_second),
+            ("http1-succeeded", "requests", http1.requests as f64),
             ("p99", "ms", http1.p99_ms),
             ("cpu", "µs", cpu_us),
             ("http2", "/s", http2.per_second),
+            ("http2-succeeded", "requests", http2.requests as f64),
             ("memory", "MiB", self.sum(memory::resident_mib)?),
         ];
         let row = |(name, unit, value)| (format!("routes-{name}{}", self.suffix), unit, value);
@@ -86,7 +88,8 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     many.deploy(MANY_ROUTES, 1, "")?;
     let peers = Peer::start_all(&one)?;
     for site in [&one, &many] {
-        site.client(1)?.wait_for(site::URL, 200)?;
+        let page = site.client(1)?.wait_for(site::URL, 200)?.body;
+        checked_count("bytes in the page", page.len(), site::PAGE_BYTES)?;
     }
     let mut targets = vec![Target::ours(&one, "")?, Target::ours(&many, "-1000")?];
     for peer in &peers {

@@ -38,12 +38,18 @@ impl Writes {
         p99(&self.latencies_ms)
     }
 
-    /// Returns the rate and the 99th percentile as figures.
+    /// Returns the rate, the 99th percentile and the number of writes as figures.
     #[must_use]
-    pub fn figures(&self, row: &str, system: &str) -> [Option<Figure>; 2] {
+    pub fn figures(&self, row: &str, system: &str) -> [Option<Figure>; 3] {
         [
             Figure::of(row, system, "/s", &[self.per_second()]),
             Figure::of(&format!("{row}-p99"), system, "ms", &[self.p99_ms()]),
+            Figure::of(
+                &format!("{row}-succeeded"),
+                system,
+                "requests",
+                &[self.latencies_ms.len() as f64],
+            ),
         ]
     }
 }

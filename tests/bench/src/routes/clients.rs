@@ -23,6 +23,7 @@ pub(super) enum Protocol {
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Load {
+    pub requests: usize,
     pub per_second: f64,
     pub p99_ms: f64,
 }
@@ -70,6 +71,7 @@ fn summarise(log: &str, seconds: u32) -> Result<Load> {
     durations.sort_unstable();
     let p99_us = durations.get(durations.len() * 99 / 100);
     Ok(Load {
+        requests: durations.len(),
         per_second: durations.len() as f64 / f64::from(seconds),
         p99_ms: f64::from(*p99_us.context("h2load has sent no request")?) / 1e3,
     })
@@ -95,7 +97,14 @@ status codes: 3703 2xx, 0 3xx, 0 4xx, 0 5xx";
         let lines = (0..200).rev().map(|ms| format!("1\t200\t{}", ms * 1000));
         let log = lines.collect::<Vec<_>>().join("\n");
         let (per_second, p99_ms) = (100.0, 198.0);
-        assert_eq!(summarise(&log, 2).unwrap(), Load { per_second, p99_ms });
+        assert_eq!(
+            summarise(&log, 2).unwrap(),
+            Load {
+                requests: 200,
+                per_second,
+                p99_ms
+            }
+        );
         assert!(summarise("", 2).is_err());
     }
 }

@@ -1,7 +1,7 @@
-//! The storage as rustic_core uses it.
+//! The storage, by the kinds of a repository's files. rustic_core uses it too.
 //!
-//! rustic_core writes one pack at a time. Here packs are written in the background, and each other
-//! change waits for them, so that no index refers to a pack that isn't stored.
+//! Packs are written in the background. Each other change waits for them, so that no index refers to a pack that isn't
+//! stored, and no pack is removed before its replacement is stored.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -16,7 +16,8 @@ use crate::error::{ErrorKind, Result};
 use crate::lock::Locks;
 use crate::store::{CONFIG, Store};
 
-const UPLOADS_MAX: usize = 4;
+/// Each upload holds a pack in memory.
+const UPLOADS_MAX: usize = 3;
 /// Packs of trees are fetched whole until they take this much, which saves a request per folder.
 const TREE_CACHE_BYTES: usize = 48 << 20;
 
@@ -79,17 +80,20 @@ impl Backend {
     /// Returns once a file of this kind may be written or removed.
     fn permit(&self, kind: FileType) -> Result<()> {
         if kind != FileType::Pack {
-            let mut uploads = self.uploads.lock().expect("a panic ends the process");
-            // A failed upload has recorded its failure.
-            uploads.drain(..).for_each(|upload| drop(upload.join()));
-            drop(uploads);
+            self.await_uploads();
             self.locks.confirm()?;
         }
         self.locks.check()?;
         failure::check()
     }
 
-    fn write(&self, kind: FileType, id: &Id, parts: Vec<Bytes>) -> Result<()> {
+    /// Waits for the packs that are being written. A failed upload has recorded its failure.
+    fn await_uploads(&self) {
+        let mut uploads = self.uploads.lock().expect("a panic ends the process");
+        uploads.drain(..).for_each(|upload| drop(upload.join()));
+    }
+
+    pub fn write(&self, kind: FileType, id: &Id, parts: Vec<Bytes>) -> Result<()> {
         self.permit(kind)?;
         let (store, path) = (self.store.clone(), path_of(kind, id));
         if kind == FileType::Config && store.read(CONFIG, None)?.is_some() {
@@ -183,14 +187,11 @@ impl WriteBackend for Backend {
         _is_tree: bool,
         content: BytesList,
     ) -> RusticResult<()> {
-        // A backup completes its snapshot, and then saves it itself.
-        if kind == FileType::Snapshot {
-            return Ok(());
-        }
         self.write(kind, id, content.into_vec()).map_err(for_rustic)
     }
 
     fn remove(&self, kind: FileType, id: &Id, _is_tree: bool) -> RusticResult<()> {
+        self.await_uploads();
         (self.permit(kind))
             .and_then(|()| self.store.remove(&path_of(kind, id)))
             .and_then(|()| self.locks.fill())

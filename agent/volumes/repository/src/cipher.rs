@@ -2,16 +2,19 @@
 
 use std::io::Read;
 
-use aes256ctr_poly1305aes::aead::Aead;
+use aes256ctr_poly1305aes::aead::{Aead, AeadInPlace};
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
 use bytes::Bytes;
+use ring::digest::{Context, SHA256};
 use rustic_core::Id;
 use rustic_core::repofile::MasterKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest, Sha256};
 
 const NONCE_BYTES: usize = 16;
+const TAG_BYTES: usize = 16;
+/// First byte of a file whose JSON is compressed.
+const COMPRESSED: u8 = 2;
 
 #[derive(Clone)]
 pub struct Cipher(Aes256CtrPoly1305Aes);
@@ -24,8 +27,16 @@ impl Cipher {
 
     pub fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
         let nonce: [u8; NONCE_BYTES] = rand::random();
-        let sealed = self.0.encrypt(Nonce::from_slice(&nonce), plain);
-        [&nonce[..], &sealed.expect("the text is short")].concat()
+        let mut sealed = Vec::with_capacity(NONCE_BYTES + plain.len() + TAG_BYTES);
+        sealed.extend_from_slice(&nonce);
+        sealed.extend_from_slice(plain);
+        let tag = self.0.encrypt_in_place_detached(
+            Nonce::from_slice(&nonce),
+            &[],
+            &mut sealed[NONCE_BYTES..],
+        );
+        sealed.extend_from_slice(&tag.expect("there is no associated data"));
+        sealed
     }
 
     /// Returns `None` unless the data is authentic.
@@ -40,10 +51,18 @@ impl Cipher {
         self.encrypt(&json).into()
     }
 
+    /// Returns the content of a file that holds `value` as compressed JSON. Needs a repository of version 2.
+    pub fn seal_compressed_file(&self, value: &impl Serialize) -> Bytes {
+        let json = serde_json::to_vec(value).expect("the files of a repository are valid JSON");
+        let mut plain = vec![COMPRESSED];
+        zstd::stream::copy_encode(&json[..], &mut plain, 0).expect("a vector accepts each write");
+        self.encrypt(&plain).into()
+    }
+
     /// Decodes a file whose JSON may be compressed from at most `bytes_max`.
     pub fn open_file<T: DeserializeOwned>(&self, content: &[u8], bytes_max: u64) -> Option<T> {
         let mut json = self.decrypt(content)?;
-        if let [2, compressed @ ..] = &json[..] {
+        if let [COMPRESSED, compressed @ ..] = &json[..] {
             let mut plain = Vec::new();
             let decoder = zstd::Decoder::with_buffer(compressed).ok()?;
             decoder.take(bytes_max).read_to_end(&mut plain).ok()?;
@@ -55,5 +74,20 @@ impl Cipher {
 
 /// Returns the ID of a blob or a file with this content.
 pub fn id_of(content: &[u8]) -> Id {
-    Id::new(Sha256::digest(content).into())
+    id_of_parts(&[content])
+}
+
+/// Returns the ID of a file that consists of these parts.
+pub fn id_of_parts(parts: &[impl AsRef<[u8]>]) -> Id {
+    // On a CPU without SHA instructions, ring is faster than the crate sha2.
+    let mut hash = Context::new(&SHA256);
+    for part in parts {
+        hash.update(part.as_ref());
+    }
+    Id::new(
+        hash.finish()
+            .as_ref()
+            .try_into()
+            .expect("SHA-256 has 32 bytes"),
+    )
 }

@@ -86,14 +86,13 @@ pub fn ancestor(name: &OsStr) -> Node {
     Node::new_node(name, NodeType::Dir, meta)
 }
 
-/// Returns the file for a stream. Its size is an upper bound.
+/// Returns the file for a stream. Its size is entered when the stream has ended.
 pub fn stream(name: &OsStr, time: Timestamp) -> Node {
     let meta = Metadata {
         mode: Some(0o600),
         mtime: Some(time),
         atime: Some(time),
         ctime: Some(time),
-        size: u64::MAX,
         links: 1,
         ..Metadata::default()
     };

@@ -1,6 +1,6 @@
 //! The first failure of the process. After it, nothing more is written.
 //!
-//! rustic_core logs a warning where it skips a file, and then saves the snapshot without the file.
+//! rustic_core logs a warning where it skips a file, so its warnings count as failures.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -14,7 +14,6 @@ use crate::error::{Error, ErrorKind, Result, damaged};
 
 static FIRST: OnceLock<Error> = OnceLock::new();
 static WARNINGS_FAIL: AtomicBool = AtomicBool::new(true);
-static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
 /// Records a failure, and returns the first one.
 pub fn record(error: Error) -> Error {
@@ -36,12 +35,12 @@ pub fn check() -> Result<()> {
     FIRST.get().cloned().map_or(Ok(()), Err)
 }
 
-/// Runs `work`, and also returns whether rustic_core has logged a warning meanwhile.
-pub fn tolerate_warnings<T>(work: impl FnOnce() -> T) -> (T, bool) {
+/// Runs `work`, and ignores the warnings that rustic_core logs meanwhile.
+pub fn tolerate_warnings<T>(work: impl FnOnce() -> T) -> T {
     WARNINGS_FAIL.store(false, Ordering::SeqCst);
     let result = work();
     WARNINGS_FAIL.store(true, Ordering::SeqCst);
-    (result, HAS_WARNED.swap(false, Ordering::SeqCst))
+    result
 }
 
 pub fn catch_warnings_and_panics() {
@@ -62,12 +61,12 @@ impl log::Log for Warnings {
 
     fn log(&self, warning: &log::Record<'_>) {
         let text = warning.args().to_string();
-        // A clock that is set back harms no backup.
-        if self.enabled(warning.metadata()) && !text.starts_with("couldn't get elapsed time") {
-            match WARNINGS_FAIL.load(Ordering::SeqCst) {
-                true => drop(record(damaged(text))),
-                false => HAS_WARNED.store(true, Ordering::SeqCst),
-            }
+        // A clock that is set back does no harm.
+        if self.enabled(warning.metadata())
+            && !text.starts_with("couldn't get elapsed time")
+            && WARNINGS_FAIL.load(Ordering::SeqCst)
+        {
+            record(damaged(text));
         }
     }
 

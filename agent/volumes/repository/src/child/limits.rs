@@ -16,7 +16,8 @@ pub fn apply() {
         // Chunks and packs reuse their memory, instead of mapping and clearing it each time.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
-        libc::mallopt(libc::M_ARENA_MAX, 4);
+        // Each arena would keep the memory of its own peak.
+        libc::mallopt(libc::M_ARENA_MAX, 1);
     }
     let _ = nix::sys::prctl::set_name(c"clusterd-backup");
     // Only the index grows with the repository, by about 100 bytes for each MiB or small file.

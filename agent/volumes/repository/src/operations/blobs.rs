@@ -13,7 +13,7 @@ use zstd::bulk::Decompressor;
 
 use super::Session;
 use crate::backend::path_of;
-use crate::cipher::{Cipher, id_of};
+use crate::cipher::{Cipher, id_of, id_of_parts};
 use crate::error::{Result, damaged, lost};
 use crate::parallel;
 use crate::store::Store;
@@ -86,51 +86,75 @@ fn fetch_run(store: &dyn Store, cipher: &Cipher, run: &[Blob]) -> Result<Vec<(Id
     let start = run[0].range.start;
     let data = (store.read(&path, Some(start..run[run.len() - 1].range.end))?)
         .ok_or_else(|| lost(format!("the file {path} is missing")))?;
-    let mut opener = Opener::new(cipher, &data, start);
-    let opened = run.iter().map(|blob| Some((blob.id, opener.open(blob)?)));
+    let mut opener = Opener::new(cipher);
+    let opened = run
+        .iter()
+        .map(|blob| Some((blob.id, opener.open(blob, &data, start)?)));
     (opened.collect::<Option<_>>())
         .ok_or_else(|| lost(format!("the file {path} has wrong content")))
 }
 
-/// Decrypts and verifies the blobs in a part of a pack.
+/// Decrypts and verifies blobs.
 pub struct Opener<'a> {
     cipher: &'a Cipher,
-    data: &'a [u8],
-    /// Offset of `data` in the pack.
-    start: u64,
     decompressor: Decompressor<'static>,
 }
 
 impl<'a> Opener<'a> {
-    pub fn new(cipher: &'a Cipher, data: &'a [u8], start: u64) -> Self {
+    pub fn new(cipher: &'a Cipher) -> Self {
         Self {
             cipher,
-            data,
-            start,
             decompressor: Decompressor::default(),
         }
     }
 
-    pub fn open(&mut self, blob: &Blob) -> Option<Vec<u8>> {
-        let [start, end] = [blob.range.start, blob.range.end].map(|at| (at - self.start) as usize);
-        let mut plain = self.cipher.decrypt(self.data.get(start..end)?)?;
-        if let Some(bytes) = blob.plain_bytes {
-            plain = (self.decompressor.decompress(&plain, bytes.get() as usize)).ok()?;
-        }
+    /// Returns the verified content of a blob. `data` is the part of its pack that begins at `offset`.
+    pub fn open(&mut self, blob: &Blob, data: &[u8], offset: u64) -> Option<Vec<u8>> {
+        let start = (blob.range.start - offset) as usize;
+        let end = (blob.range.end - offset) as usize;
+        let plain = self.decode(data.get(start..end)?, blob.plain_bytes)?;
         (id_of(&plain) == blob.id).then_some(plain)
+    }
+
+    /// Decrypts and decompresses a blob, without a check of its ID.
+    pub fn decode(&mut self, sealed: &[u8], plain_bytes: Option<NonZeroU32>) -> Option<Vec<u8>> {
+        let decrypted = self.cipher.decrypt(sealed)?;
+        match plain_bytes {
+            Some(bytes) => self
+                .decompressor
+                .decompress(&decrypted, bytes.get() as usize)
+                .ok(),
+            None => Some(decrypted),
+        }
     }
 }
 
-/// Stores encrypted blobs, each with its [`Blob::plain_bytes`], as a pack. Returns its index entry.
+/// A blob as a pack stores it.
+pub struct SealedBlob {
+    pub id: Id,
+    pub content: Bytes,
+    /// `None` if the blob isn't compressed.
+    pub plain_bytes: Option<NonZeroU32>,
+}
+
+/// Starts the upload of a pack, and returns its index entry.
 pub(super) fn write_pack(
     session: &Session,
     blob_type: BlobType,
-    blobs: impl Iterator<Item = (Id, Bytes, Option<NonZeroU32>)>,
+    blobs: Vec<SealedBlob>,
 ) -> Result<IndexPack> {
-    let (mut pack, mut header, mut entries) = (Vec::new(), Vec::new(), Vec::new());
-    for (id, sealed, plain_bytes) in blobs {
+    let mut parts = Vec::new();
+    let mut header = Vec::new();
+    let mut pack = IndexPack::default();
+    let mut offset = 0;
+    for SealedBlob {
+        id,
+        content,
+        plain_bytes,
+    } in blobs
+    {
         header.push(u8::from(blob_type == BlobType::Tree) + 2 * u8::from(plain_bytes.is_some()));
-        header.extend((sealed.len() as u32).to_le_bytes());
+        header.extend((content.len() as u32).to_le_bytes());
         header.extend(
             plain_bytes
                 .iter()
@@ -142,14 +166,19 @@ pub(super) fn write_pack(
                 .expect("hexadecimal"),
         );
         // rustic_core doesn't export the type of a location.
-        entries.push(json!({
-            "id": id, "type": blob_type, "offset": pack.len(), "length": sealed.len(),
+        let entry = json!({
+            "id": id, "type": blob_type, "offset": offset, "length": content.len(),
             "uncompressed_length": plain_bytes,
-        }));
-        pack.extend_from_slice(&sealed);
+        });
+        pack.blobs
+            .push(serde_json::from_value(entry).map_err(damaged)?);
+        offset += content.len();
+        parts.push(content);
     }
-    let header = session.cipher.encrypt(&header);
-    pack.extend(header.iter().chain(&(header.len() as u32).to_le_bytes()));
-    let id = session.backend.save(FileType::Pack, pack.into())?;
-    serde_json::from_value(json!({"id": id, "blobs": entries})).map_err(damaged)
+    let mut trailer = session.cipher.encrypt(&header);
+    trailer.extend((trailer.len() as u32).to_le_bytes());
+    parts.push(trailer.into());
+    pack.id = id_of_parts(&parts).into();
+    session.backend.write(FileType::Pack, &pack.id, parts)?;
+    Ok(pack)
 }

@@ -1,6 +1,6 @@
 //! The index, without the packs that are lost or damaged.
 //!
-//! rustic_core trusts the index: it would not save a blob of a lost pack again, and could choose
+//! rustic_core trusts the index: it would report a blob of a lost pack as stored, and could choose
 //! the lost one of two copies. So it reads a corrected copy of each index file.
 
 use std::collections::{HashMap, HashSet};
@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use rustic_core::repofile::{BlobType, IndexFile, IndexPack, Node, NodeType, Tree};
-use rustic_core::{FileType, Id, IndexedFullStatus, ReadBackend, Repository, TreeId};
+use rustic_core::{DataId, FileType, Id, IndexedFullStatus, ReadBackend, Repository, TreeId};
 use volume_data::tree::check_depth;
 
 use super::Session;
@@ -113,7 +113,7 @@ pub(super) fn survey(session: &Session, verify: Verify) -> Result<Vec<Damage>> {
 fn examine(session: &Session, pack: &IndexPack) -> Result<Option<Damage>> {
     let path = path_of(FileType::Pack, &pack.id);
     let content: Bytes = session.store.read(&path, None)?.unwrap_or_default();
-    let mut opener = blobs::Opener::new(&session.cipher, &content, 0);
+    let mut opener = blobs::Opener::new(&session.cipher);
     let all = pack.blobs.iter().map(|blob| {
         let at = blob.location;
         Blob::new(
@@ -124,7 +124,9 @@ fn examine(session: &Session, pack: &IndexPack) -> Result<Option<Damage>> {
             at.uncompressed_length,
         )
     });
-    let remains: Vec<_> = all.filter(|blob| opener.open(blob).is_some()).collect();
+    let remains: Vec<_> = all
+        .filter(|blob| opener.open(blob, &content, 0).is_some())
+        .collect();
     let is_intact = remains.len() == pack.blobs.len() && id_of(&content) == *pack.id;
     Ok((!is_intact).then(|| Damage {
         kind: FileType::Pack,
@@ -175,6 +177,14 @@ impl<'a> Index<'a> {
             at.length,
             at.uncompressed_length,
         ))
+    }
+
+    /// Returns true if an intact pack has the blob.
+    pub fn has_intact(&self, blob_type: BlobType, id: Id) -> bool {
+        match blob_type {
+            BlobType::Data => self.repository.get_index_entry(&DataId::from(id)).is_ok(),
+            BlobType::Tree => self.repository.get_index_entry(&TreeId::from(id)).is_ok(),
+        }
     }
 
     pub fn tree(&self, id: &TreeId) -> Result<Tree> {

@@ -10,7 +10,6 @@ mod open;
 mod prune;
 mod restore;
 mod snapshots;
-mod source;
 
 use std::sync::Arc;
 use std::time::Duration;

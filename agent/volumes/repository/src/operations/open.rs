@@ -18,8 +18,8 @@ use crate::lock::Mode;
 use crate::request::{Access, Opened, Secret};
 use crate::store::{CONFIG, Store};
 
-/// restic's default. About eight packs are in memory during a backup.
-const PACK_BYTES: u32 = 16 << 20;
+/// Half of restic's default, because a backup holds the open pack and those of its uploads in memory.
+pub(super) const PACK_BYTES: u32 = 8 << 20;
 
 pub fn open(
     access: &Access,
@@ -63,7 +63,7 @@ pub fn open(
     let key = Secret(serde_json::to_string(&repository.key()).expect("a key is valid JSON"));
     // The stored settings stay: those of restic's repositories would make packs large and growing.
     let mut config = repository.config().clone();
-    config.datapack_size.get_or_insert(PACK_BYTES);
+    config.datapack_size = Some(PACK_BYTES);
     config.datapack_growfactor.get_or_insert(0);
     config.treepack_growfactor.get_or_insert(0);
     let _ = (backend.config).set(Cipher::new(&repository.key()).seal_file(&config));

@@ -131,15 +131,23 @@ fn repair(session: &Session, verify: Verify) -> Result<()> {
         if !file.remains.is_empty() {
             let path = path_of(file.kind, &file.id);
             let content = session.store.read(&path, None)?.unwrap_or_default();
-            let mut opener = blobs::Opener::new(&session.cipher, &content, 0);
-            if !file.remains.iter().all(|blob| opener.open(blob).is_some()) {
+            let mut opener = blobs::Opener::new(&session.cipher);
+            if !file
+                .remains
+                .iter()
+                .all(|blob| opener.open(blob, &content, 0).is_some())
+            {
                 return Err(damaged(format!("two readings of the file {path} differ")));
             }
             let sealed = file.remains.iter().map(|blob| {
                 let range = blob.range.start as usize..blob.range.end as usize;
-                (blob.id, content.slice(range), blob.plain_bytes)
+                blobs::SealedBlob {
+                    id: blob.id,
+                    content: content.slice(range),
+                    plain_bytes: blob.plain_bytes,
+                }
             });
-            blobs::write_pack(session, file.blob_type, sealed)?;
+            blobs::write_pack(session, file.blob_type, sealed.collect())?;
         }
         backend.remove(file.kind, &file.id, false)?;
     }
@@ -152,5 +160,7 @@ fn repair(session: &Session, verify: Verify) -> Result<()> {
     }
     // It warns of packs without a valid header. They stay outside the index, and so are deleted.
     let options = RepairIndexOptions::default();
-    Ok(failure::tolerate_warnings(|| session.repository.repair_index(&options, false)).0?)
+    Ok(failure::tolerate_warnings(|| {
+        session.repository.repair_index(&options, false)
+    })?)
 }

@@ -30,13 +30,13 @@ use crate::error::{Error, ErrorKind, Result, damaged, files, lost};
 use crate::nodes;
 use crate::request::{Phase, ReadFile, Restore, Restored, Snapshot};
 
-const BATCH_BYTES: u64 = 8 << 20;
+const BATCH_BYTES: u64 = 4 << 20;
 const BATCH_STEPS: usize = 1000;
-const BATCHES_AHEAD: usize = 5;
+const BATCHES_AHEAD: usize = 4;
 /// Zeros are skipped in aligned blocks of this size, which leaves holes.
 const ZEROS: &[u8] = &[0; 32 << 10];
 /// restic's chunker cuts a run of zeros into chunks of this size.
-const ZERO_CHUNK_BYTES: u64 = 512 << 10;
+const ZERO_CHUNK_BYTES: u64 = chunker::CHUNK_BYTES_MIN as u64;
 static ZERO_CHUNK: LazyLock<Id> = LazyLock::new(|| id_of(&vec![0; ZERO_CHUNK_BYTES as usize]));
 /// Amount of writes between two checks of the free space.
 const CHECK_BYTES: u64 = 1 << 20;

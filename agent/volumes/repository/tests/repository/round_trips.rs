@@ -85,7 +85,23 @@ fn a_repository_of_restic_gets_small_packs() -> Result<()> {
     }
     fixture.run(fixture.backup())?;
     for pack in fixture.files("data") {
-        assert!(fs::metadata(pack)?.len() < 17 << 20);
+        assert!(fs::metadata(pack)?.len() < 9 << 20);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_file_that_restic_has_saved_is_cut_into_the_same_chunks() -> Result<()> {
+    // Version 1 has no compression.
+    for version in ["1", "2"] {
+        let fixture = Fixture::empty(None)?;
+        fs::write(fixture.source.join("large"), random(10_000_000))?;
+        fixture.restic(&["init", "--repository-version", version])?;
+        fixture.restic(&["backup", &fixture.source.display().to_string()])?;
+
+        let saved = fixture.run(fixture.backup())?.snapshot;
+        assert!((1..10_000).contains(&saved.bytes_added), "{saved:?}");
+        fixture.restic(&["check", "--read-data"])?;
     }
     Ok(())
 }

@@ -1,17 +1,32 @@
 //! Saves folders or a stream as one snapshot.
+//!
+//! One thread reads the [`source`], cuts its files into chunks and builds the [`trees`]. Chunks and trees pass through a
+//! bounded [`queue`] to the threads of the [`packer`]. rustic_core's archiver isn't used, because it hashes each file on a
+//! single thread, and has no setting that bounds its buffers.
 
-use std::collections::BTreeSet;
+mod packer;
+mod queue;
+mod source;
+mod trees;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Instant;
 
-use jiff::Timestamp;
+use chunker::Chunker;
 use jiff::tz::TimeZone;
-use rustic_core::repofile::{BlobType, IndexFile, SnapshotFile};
-use rustic_core::{BackupOptions, FileType, Id, TreeId};
+use jiff::{Timestamp, Zoned};
+use rustic_core::repofile::SnapshotFile;
+use rustic_core::{FileType, TreeId};
 
-use super::index::{self, Index, Verify};
+use self::packer::Packer;
+use self::queue::Queue;
+use self::source::Source;
+use self::trees::{TreeBuilder, Trees};
+use super::Session;
+use super::index::{Index, Verify};
 use super::snapshots::{CLUSTER_TAG, GROUP_TAG, RECORD_KEY, Record, Series, describe};
-use super::source::Source;
-use super::{Session, blobs};
 use crate::child::{failure, progress};
 use crate::error::{ErrorKind, Result, damaged, lost};
 use crate::keep;
@@ -19,58 +34,58 @@ use crate::postgres::Identity;
 use crate::request::{Backup, Phase, Saved, Size};
 
 const METADATA_BYTES_MAX: usize = 1 << 20;
+/// The queue holds about this many chunks.
+const THREADS_MAX: usize = 6;
+const POISONED: &str = "a panic ends the process";
+
+/// The stored content of a snapshot.
+struct Content {
+    trees: Trees,
+    sizes: BTreeMap<String, Size>,
+    is_repository_damaged: bool,
+}
 
 pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     // Trees are written in the order of their names.
     (request.folders).sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
     let paths = checked_paths(&request)?;
-    let draft = snapshot_file(&request)?;
-    let source = Source::open(&request, draft.time.timestamp())?;
+    let mut file = snapshot_file(&request)?;
+    for path in paths {
+        file.paths.add(path.display().to_string());
+    }
+    let source = Source::open(&request, file.time.timestamp())?;
     session.lock()?;
-    progress::begin(Phase::Saving);
 
     let series = Series::read(session, &request.cluster, &request.group)?;
-    let archive = |parent: Option<String>, verify| -> Result<_> {
-        let mut options = BackupOptions::default();
-        options.parent_opts.force = parent.is_none();
-        options.parent_opts.parents = parent.into_iter().collect();
-        // rustic_core 0.13 has this option reversed: it compares inodes only if the option is set.
-        options.parent_opts.ignore_inode = true;
-        let is_damaged = !index::survey(session, verify)?.is_empty();
-        let repository = session.reopen()?.to_indexed_ids()?;
-        Ok((
-            repository.archive(&options, &source, draft.clone(), &paths)?,
-            is_damaged,
-        ))
+    let parent = match source {
+        Source::Folders(_) => series
+            .files
+            .iter()
+            .rfind(|old| old.hostname == request.host),
+        Source::Stream { .. } => None,
     };
-    let parent = (series.snapshots.iter()).rfind(|old| old.host == request.host);
-    let (mut file, is_damaged) = match parent.filter(|_| request.stream.is_none()) {
-        None => archive(None, Verify::Doubles)?,
-        Some(parent) => {
-            match failure::tolerate_warnings(|| archive(Some(parent.id.clone()), Verify::Doubles)) {
-                // The parent is incomplete, and rustic_core may have referred to its missing trees.
-                (Ok(_), true) => {
-                    failure::check()?;
-                    progress::begin(Phase::Saving);
-                    (archive(None, Verify::Trees)?.0, true)
-                }
-                (result, _) => result?,
-            }
-        }
-    };
-
-    let summary = file.summary.clone().unwrap_or_default();
-    let mut sizes = source.sizes();
-    if let Some(stream) = request.stream {
-        let bytes = summary.total_bytes_processed;
-        if bytes == 0 {
-            return Err(ErrorKind::Invalid.error(
-                "the dump is empty, so nothing was saved; let its command write to standard output, and not to a file",
-            ));
-        }
-        file.tree = with_size(session, file.tree, bytes)?;
-        sizes.insert(stream.path, Size { files: 1, bytes });
+    let mut content = save_content(
+        session,
+        &source,
+        parent.map(|parent| parent.tree),
+        Verify::Doubles,
+    )?;
+    if content.trees.is_parent_damaged {
+        // The new trees may refer to damaged ones that the index still lists.
+        content = save_content(session, &source, None, Verify::Trees)?;
+        content.is_repository_damaged = true;
+    } else {
+        file.parent = parent.map(|parent| parent.id);
     }
+    let Content {
+        trees,
+        sizes,
+        is_repository_damaged,
+    } = content;
+    let files_read = trees.summary.files_new + trees.summary.files_changed;
+    file.tree = trees.root;
+    file.summary = Some(trees.summary);
+
     let mut held = BTreeSet::new();
     for (path, &size) in &sizes {
         let mut old = keep::before_loss(&series.snapshots, &series.held, path, size);
@@ -87,48 +102,53 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     let record = serde_json::to_string(&Record { sizes, held }).expect("valid JSON");
     request.metadata.insert(RECORD_KEY.to_owned(), record);
     file.description = serde_json::to_string(&request.metadata).ok();
-    // A file doesn't contain its own ID.
-    file.id = Id::default().into();
     let content = session.cipher.seal_file(&file);
     file.id = session.backend.save(FileType::Snapshot, content)?.into();
     let warning = || lost("this snapshot is complete, but older ones may not be");
     Ok(Saved {
         snapshot: describe(&file),
-        files_read: summary.files_new + summary.files_changed,
-        warnings: is_damaged.then(warning).into_iter().collect(),
+        files_read,
+        warnings: is_repository_damaged.then(warning).into_iter().collect(),
     })
 }
 
-/// Saves the trees of a stream again with the file's size, which rustic_core needs in advance.
-fn with_size(session: &Session, root: TreeId, bytes: u64) -> Result<TreeId> {
-    let index = Index::load(session, Verify::Doubles)?;
-    // Each tree has one node.
-    let (mut trees, mut next) = (Vec::new(), Some(root));
-    while let Some(id) = next {
-        let tree = index.tree(&id)?;
-        next = tree.nodes[0].subtree;
-        trees.push(tree);
-    }
-    let mut sealed = Vec::new();
-    for mut tree in trees.into_iter().rev() {
-        match next {
-            None => tree.nodes[0].meta.size = bytes,
-            below => tree.nodes[0].subtree = below,
+/// Stores the chunks and trees that the repository lacks, and their index.
+fn save_content(
+    session: &Session,
+    source: &Source<'_>,
+    parent: Option<TreeId>,
+    verify: Verify,
+) -> Result<Content> {
+    progress::begin(Phase::Saving);
+    let started = Instant::now();
+    let chunker = Chunker::new(session.repository.config().poly()?)
+        .ok_or_else(|| damaged("the file config has an invalid polynomial"))?;
+    let index = Index::load(session, verify)?;
+    let packer = Packer::new(session, &index)?;
+    let queue = Queue::default();
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+
+    let mut content = thread::scope(|scope| {
+        scope.spawn(|| progress::set_total(source.estimate_bytes()));
+        for _ in 0..threads.min(THREADS_MAX) {
+            scope.spawn(|| packer.work(&queue));
         }
-        let (json, id) = tree.serialize().map_err(damaged)?;
-        sealed.push((*id, session.cipher.encrypt(&json).into(), None));
-        next = Some(id);
-    }
-    let file = IndexFile {
-        packs: vec![blobs::write_pack(
-            session,
-            BlobType::Tree,
-            sealed.into_iter(),
-        )?],
-        ..IndexFile::default()
-    };
-    (session.backend).save(FileType::Index, session.cipher.seal_file(&file))?;
-    Ok(next.expect("the root is a tree"))
+        let mut builder = TreeBuilder::new(&index, &queue, chunker, parent);
+        let content = source.read(&mut builder).map(|sizes| Content {
+            trees: builder.finish(),
+            sizes,
+            is_repository_damaged: !index.damage.is_empty(),
+        });
+        queue.close();
+        content.map_err(failure::record)
+    })?;
+
+    let summary = &mut content.trees.summary;
+    packer.finish(summary)?;
+    summary.backup_end = Zoned::now();
+    summary.backup_duration = started.elapsed().as_secs_f64();
+    summary.total_duration = summary.backup_duration;
+    Ok(content)
 }
 
 fn snapshot_file(request: &Backup) -> Result<SnapshotFile> {

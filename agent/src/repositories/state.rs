@@ -370,8 +370,7 @@ impl StateSnapshot {
         let opened = Link::direct(repository.clone())
             .ask(Open { create: false })
             .await?;
-        // With the passphrase, each further operation would derive the key again, which is slow by design.
-        repository.secrets.passphrase.clear();
+        // Without the key, each further operation would derive it again, which is slow by design.
         repository.secrets.key.clone_from(&opened.key.0);
         let link = Link::direct(repository);
         let all = link.ask(List::default()).await?;

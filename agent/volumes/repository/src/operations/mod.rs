@@ -66,7 +66,7 @@ impl Session {
 }
 
 pub fn perform(
-    request: Request<AnyOperation>,
+    mut request: Request<AnyOperation>,
     store: Arc<dyn Store>,
     locks: Arc<Locks>,
 ) -> Result<Value> {
@@ -76,7 +76,15 @@ pub fn perform(
         return json(archive::ship(&*store, &Cipher::new(&key), ship)?);
     }
     if let AnyOperation::Exists(_) = request.operation {
-        return json(!store.list(FileType::Key.dirname())?.is_empty());
+        return json(open::has_key_file(&*store)?);
+    }
+    // Deriving the key from the passphrase takes 128 MiB and half a second.
+    let tests_passphrase = matches!(
+        request.operation,
+        AnyOperation::Open(_) | AnyOperation::Check(_)
+    );
+    if !tests_passphrase && !request.access.key.0.is_empty() {
+        request.access.passphrase.0.clear();
     }
     let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));
     let backend = Arc::new(Backend::new(store.clone(), locks.clone()));

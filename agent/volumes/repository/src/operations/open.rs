@@ -79,6 +79,11 @@ pub fn open(
     ))
 }
 
+/// Returns true if the repository has a file that a passphrase may open.
+pub(super) fn has_key_file(store: &dyn Store) -> Result<bool> {
+    Ok(!store.list("keys")?.is_empty())
+}
+
 fn closed(backend: &Arc<Backend>) -> Result<Repository<()>> {
     Ok(Repository::new_with_progress(
         &RepositoryOptions::default().no_cache(true),

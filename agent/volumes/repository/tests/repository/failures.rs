@@ -189,3 +189,25 @@ fn damage_fails_checks_and_restores() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn a_known_key_spares_the_passphrase_except_in_a_check() -> Result<()> {
+    let mut fixture = Fixture::new(None)?;
+    fixture.access.passphrase = Secret("not the passphrase".into());
+    let saved = fixture.run(fixture.backup())?.snapshot;
+    for refusal in [
+        fixture.run(Open { create: false }).unwrap_err(),
+        fixture.run(Check { read_data: false }).unwrap_err(),
+    ] {
+        assert!(refusal.to_string().contains("passphrase"), "{refusal}");
+    }
+
+    fs::remove_file(&fixture.files("keys")[0])?;
+    assert_fails(
+        fixture.run(fixture.backup()),
+        ErrorKind::Damaged,
+        "keys/ is empty",
+    );
+    fixture.restore(&saved.id, "/volumes/db")?;
+    Ok(())
+}

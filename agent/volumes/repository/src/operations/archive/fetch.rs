@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::SystemTime;
 
-use super::{AT_ONCE, catalog, read_or_remove};
+use super::{AT_ONCE, batches, catalog, read_or_remove};
 use crate::archive::{Span, run};
 use crate::child::progress;
 use crate::error::{Error, ErrorKind, Result, files};
@@ -154,8 +154,8 @@ impl<'a> Writer<'a> {
                 .as_ref()
                 .map_or_else(|| read_or_remove(session, span), |_| Ok(None))
         };
-        for batch in spans.chunks(AT_ONCE) {
-            for (span, piece) in batch.iter().zip(parallel::map(batch, AT_ONCE, download)?) {
+        for batch in batches(spans.iter().copied()) {
+            for (span, piece) in batch.iter().zip(parallel::map(&batch, AT_ONCE, download)?) {
                 let mut position = span.start;
                 // A fold may end with pieces that have no time, so its own is no limit.
                 self.commits.archived_at =

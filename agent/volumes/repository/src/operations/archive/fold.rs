@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::thread;
 use std::time::SystemTime;
 
-use super::{AT_ONCE, catalog, read_or_remove, remove};
+use super::{AT_ONCE, batches, catalog, read_or_remove, remove};
 use crate::archive::{FOLDER, Span, run};
 use crate::child::failure;
 use crate::error::{ErrorKind, Result, files};
@@ -82,8 +82,8 @@ fn save(session: &Session, base: &Snapshot, pieces: &[&Span]) -> Result<u64> {
 
 fn write(session: &Session, pieces: &[&Span], output: &mut impl Write) -> Result<()> {
     let mut position = pieces[0].start;
-    for batch in pieces.chunks(AT_ONCE) {
-        for (piece, bytes) in batch.iter().zip(parallel::map(batch, AT_ONCE, |piece| {
+    for batch in batches(pieces.iter().copied()) {
+        for (piece, bytes) in batch.iter().zip(parallel::map(&batch, AT_ONCE, |piece| {
             read_or_remove(session, piece)
         })?) {
             let Some(bytes) = bytes else {

@@ -23,6 +23,8 @@ use crate::store::Store;
 const PIECE_BYTES: u64 = 16 << 20;
 /// Number of pieces that are read or removed at a time.
 const AT_ONCE: usize = 8;
+/// Total size of the pieces that are read at a time.
+const BATCH_BYTES: u64 = 2 * PIECE_BYTES;
 /// Milliseconds for which a new archive may lack its base.
 const BASE_WAIT_MS: i64 = 86_400_000;
 
@@ -64,12 +66,29 @@ pub(super) fn ship(store: &dyn Store, cipher: &Cipher, request: &Ship) -> Result
 }
 
 fn write_piece(store: &dyn Store, cipher: &Cipher, piece: &Span, bytes: &[u8]) -> Result<()> {
-    let content = [
-        piece.name().into_bytes(),
-        zstd::bulk::compress(bytes, 1).map_err(files)?,
-    ]
-    .concat();
+    let mut content = piece.name().into_bytes();
+    content.extend(zstd::bulk::compress(bytes, 1).map_err(files)?);
     store.write(&piece.piece_path(), vec![cipher.encrypt(&content).into()])
+}
+
+/// Splits spans into the groups that are read together.
+fn batches<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<Vec<&'a Span>> {
+    let mut batches: Vec<Vec<&Span>> = Vec::new();
+    for span in spans {
+        match batches.last_mut() {
+            Some(batch) if fits_into(batch, span) => batch.push(span),
+            _ => batches.push(vec![span]),
+        }
+    }
+    batches
+}
+
+fn fits_into(batch: &[&Span], next: &Span) -> bool {
+    let spans = batch.iter().copied().chain([next]);
+    let bytes: u64 = spans
+        .map(|span| (span.end - span.start).min(PIECE_BYTES))
+        .sum();
+    batch.len() < AT_ONCE && bytes <= BATCH_BYTES
 }
 
 /// Returns the log in a piece, or `None` if the piece is missing or damaged.
@@ -77,6 +96,7 @@ fn read_piece(session: &Session, piece: &Span) -> Result<Option<Vec<u8>>> {
     let sealed = session.store.read(&piece.piece_path(), None)?;
     Ok(sealed.and_then(|sealed| {
         let content = session.cipher.decrypt(&sealed)?;
+        drop(sealed);
         let length = piece.end - piece.start;
         let bytes = zstd::bulk::decompress(
             content.strip_prefix(piece.name().as_bytes())?,
@@ -223,10 +243,14 @@ pub(super) fn remove_orphans(session: &Session) -> Result<()> {
 
 /// Reads all pieces, and returns the paths of the damaged ones.
 pub(super) fn damaged_pieces(session: &Session) -> Result<Vec<String>> {
-    let damaged = parallel::map(&pieces(session, FOLDER)?, AT_ONCE, |piece| {
-        let is_damaged = read_piece(session, piece)?.is_none()
-            && session.store.read(&piece.piece_path(), None)?.is_some();
-        Ok(is_damaged.then(|| piece.piece_path()))
-    })?;
-    Ok(damaged.into_iter().flatten().collect())
+    let mut damaged = Vec::new();
+    for batch in batches(&pieces(session, FOLDER)?) {
+        let found = parallel::map(&batch, AT_ONCE, |piece| {
+            let is_damaged = read_piece(session, piece)?.is_none()
+                && session.store.read(&piece.piece_path(), None)?.is_some();
+            Ok(is_damaged.then(|| piece.piece_path()))
+        })?;
+        damaged.extend(found.into_iter().flatten());
+    }
+    Ok(damaged)
 }

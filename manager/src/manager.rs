@@ -260,6 +260,7 @@ impl Manager {
             standbys: Default::default(),
             passes: Default::default(),
             backups: Default::default(),
+            backup_key: Default::default(),
             scratch: dir.with_extension("scratch"),
             sources: dir.join("sources"),
             socket,

@@ -4,6 +4,7 @@
 use api::model::BackupSchedule;
 use api::proto::BackupKdf;
 use argon2::{Algorithm, Argon2, Params, Version};
+use std::sync::{Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 /// Minimum length of a passphrase, characters.
@@ -44,6 +45,42 @@ pub fn derive(passphrase: &str, kdf: &BackupKdf) -> Option<Key> {
     Some(key)
 }
 
+/// The key of the latest backup to a repository. Such backups follow each release, so they share a key as scheduled ones do.
+#[derive(Default)]
+pub struct KeyCache(Mutex<Option<DerivedKey>>);
+
+#[derive(Clone)]
+pub struct DerivedKey {
+    passphrase: Zeroizing<String>,
+    pub kdf: BackupKdf,
+    pub key: Key,
+}
+
+impl KeyCache {
+    /// Returns a key for the passphrase, and derives one unless the previous call had the same passphrase.
+    ///
+    /// Returns `None` if two derivations differ. A key that faulty memory has changed would make the backups unreadable.
+    pub fn get(&self, passphrase: &str) -> Option<DerivedKey> {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached
+            .as_ref()
+            .is_none_or(|cached| *cached.passphrase != passphrase)
+        {
+            let kdf = fresh();
+            let key = derive(passphrase, &kdf)?;
+            if derive(passphrase, &kdf)? != key {
+                return None;
+            }
+            *cached = Some(DerivedKey {
+                passphrase: Zeroizing::new(passphrase.to_owned()),
+                kdf,
+                key,
+            });
+        }
+        cached.clone()
+    }
+}
+
 /// Returns a schedule for this passphrase. Blocks for as long as the key derivation takes.
 pub fn schedule_for(
     passphrase: &Zeroizing<String>,
@@ -64,4 +101,18 @@ pub fn schedule_for(
         key: key.to_vec(),
         repository: String::new(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cached_key_serves_only_its_passphrase() {
+        let cache = KeyCache::default();
+        let first = cache.get("first").unwrap();
+        assert_eq!(cache.get("first").unwrap().kdf, first.kdf);
+        let second = cache.get("second").unwrap();
+        assert_eq!(derive("second", &second.kdf), Some(second.key));
+    }
 }

@@ -72,10 +72,15 @@ pub(crate) async fn save(
 async fn seal(leader: &Leader, maker: &Arc<Maker>, passphrase: &str) -> Result<Bytes, Status> {
     let failed = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
     let _one_at_a_time = leader.backups.lock().await;
-    let (sealing, passphrase) = (maker.clone(), Zeroizing::new(passphrase.to_owned()));
+    let sealing = maker.clone();
+    let passphrase = Zeroizing::new(passphrase.to_owned());
+    let keys = leader.backup_key.clone();
     let sealed = support::task::spawn_blocking(move || {
-        let file = sealing.seal(&passphrase)?;
-        Ok::<_, backup::MakeError>((backup::open(&file, &passphrase)?, file))
+        let derived = keys
+            .get(&passphrase)
+            .ok_or_else(|| backup::MakeError::Seal("no key can be made".into()))?;
+        let file = sealing.seal_with(derived.kdf, &derived.key)?;
+        Ok::<_, backup::MakeError>((backup::seal::open_with(&file, &derived.key)?, file))
     });
     let sealed = sealed.await.map_err(|error| failed(&error))?;
     let (opened, file) = sealed.map_err(|error| failed(&error))?;

@@ -44,6 +44,7 @@ pub(crate) struct Leader {
     pub passes: PassCounters,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Mutex<()>,
+    pub backup_key: Arc<crate::backup::key::KeyCache>,
     /// Folder of the scratch store.
     pub scratch: PathBuf,
     /// Folder of the sources' checkouts and output.

@@ -26,7 +26,7 @@ pub struct Access {
     /// See [`crate::Location`].
     pub location: String,
     pub passphrase: Secret,
-    /// [`Opened::key`], which opens the repository. Only [`Open`] and [`Check`] prefer the passphrase.
+    /// [`Opened::key`], which opens the repository. A passphrase is tested by [`Open`], and whenever its key file has changed.
     pub key: Secret,
     pub access_key: Secret,
     pub secret_key: Secret,

@@ -76,14 +76,11 @@ pub fn perform(
         return json(archive::ship(&*store, &Cipher::new(&key), ship)?);
     }
     if let AnyOperation::Exists(_) = request.operation {
-        return json(open::has_key_file(&*store)?);
+        return json(!store.list(FileType::Key.dirname())?.is_empty());
     }
     // Deriving the key from the passphrase takes 128 MiB and half a second.
-    let tests_passphrase = matches!(
-        request.operation,
-        AnyOperation::Open(_) | AnyOperation::Check(_)
-    );
-    if !tests_passphrase && !request.access.key.0.is_empty() {
+    let tests_passphrase = matches!(request.operation, AnyOperation::Open(_));
+    if !tests_passphrase && open::is_passphrase_proved(&request.access, &*store)? {
         request.access.passphrase.0.clear();
     }
     let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));

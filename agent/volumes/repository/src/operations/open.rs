@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use rustic_core::repofile::{KeyFile, MasterKey};
 use rustic_core::{
-    ConfigOptions, Credentials, KeyOptions, OpenStatus, Repository, RepositoryBackends,
-    RepositoryOptions,
+    ConfigOptions, Credentials, FileType, Id, KeyOptions, OpenStatus, Repository,
+    RepositoryBackends, RepositoryOptions,
 };
 
 use super::Session;
-use crate::backend::Backend;
+use crate::backend::{Backend, path_of};
 use crate::child::progress::ByteCounter;
-use crate::cipher::Cipher;
+use crate::cipher::{Cipher, id_of};
 use crate::error::{ErrorKind, Result, damaged, wrong_passphrase};
 use crate::lock::Mode;
 use crate::request::{Access, Opened, Secret};
@@ -20,6 +20,15 @@ use crate::store::{CONFIG, Store};
 
 /// Half of restic's default, because a backup holds the open pack and those of its uploads in memory.
 pub(super) const PACK_BYTES: u32 = 8 << 20;
+
+/// Content of [`Opened::key`]. Releases before 0.6.0 write and read only the master key.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct StoredKey {
+    #[serde(flatten)]
+    master: MasterKey,
+    /// ID of the file in `keys/` that the passphrase has opened.
+    key_file: Option<Id>,
+}
 
 pub fn open(
     access: &Access,
@@ -60,7 +69,11 @@ pub fn open(
             access.id
         )));
     }
-    let key = Secret(serde_json::to_string(&repository.key()).expect("a key is valid JSON"));
+    let stored = StoredKey {
+        master: repository.key(),
+        key_file: repository.key_id().map(|id| *id),
+    };
+    let key = Secret(serde_json::to_string(&stored).expect("a key is valid JSON"));
     // The stored settings stay: those of restic's repositories would make packs large and growing.
     let mut config = repository.config().clone();
     config.datapack_size = Some(PACK_BYTES);
@@ -79,9 +92,21 @@ pub fn open(
     ))
 }
 
-/// Returns true if the repository has a file that a passphrase may open.
-pub(super) fn has_key_file(store: &dyn Store) -> Result<bool> {
-    Ok(!store.list("keys")?.is_empty())
+/// Returns true if the key file that the passphrase has opened is still intact, so that the stored key can replace the passphrase.
+///
+/// Without this test, backups would continue although nobody could open them after the loss of the cluster.
+pub(super) fn is_passphrase_proved(access: &Access, store: &dyn Store) -> Result<bool> {
+    if access.passphrase.0.is_empty() {
+        return Ok(false);
+    }
+    let Ok(StoredKey {
+        key_file: Some(id), ..
+    }) = serde_json::from_str(&access.key.0)
+    else {
+        return Ok(false);
+    };
+    let content = store.read(&path_of(FileType::Key, &id), None)?;
+    Ok(content.is_some_and(|content| id_of(&content) == id))
 }
 
 fn closed(backend: &Arc<Backend>) -> Result<Repository<()>> {

@@ -191,23 +191,31 @@ fn damage_fails_checks_and_restores() -> Result<()> {
 }
 
 #[test]
-fn a_known_key_spares_the_passphrase_except_in_a_check() -> Result<()> {
+fn a_known_key_spares_the_passphrase_while_its_key_file_is_intact() -> Result<()> {
     let mut fixture = Fixture::new(None)?;
     fixture.access.passphrase = Secret("not the passphrase".into());
-    let saved = fixture.run(fixture.backup())?.snapshot;
-    for refusal in [
-        fixture.run(Open { create: false }).unwrap_err(),
-        fixture.run(Check { read_data: false }).unwrap_err(),
-    ] {
-        assert!(refusal.to_string().contains("passphrase"), "{refusal}");
-    }
+    fixture.run(fixture.backup())?;
+    assert_fails(
+        fixture.run(Open { create: false }),
+        ErrorKind::WrongPassphrase,
+        "passphrase",
+    );
 
-    fs::remove_file(&fixture.files("keys")[0])?;
+    fixture.access.passphrase = Secret(PASSPHRASE.into());
+    let key_file = &fixture.files("keys")[0];
+    let intact = fs::read(key_file)?;
+    fs::write(key_file, "")?;
+    assert!(fixture.run(fixture.backup()).is_err());
+    fs::write(key_file, intact)?;
+    fixture.run(fixture.backup())?;
+
+    let new = format!("{}/passphrase", fixture.dir.path().display());
+    fs::write(&new, "another passphrase")?;
+    fixture.restic(&["key", "passwd", "--new-password-file", &new])?;
     assert_fails(
         fixture.run(fixture.backup()),
-        ErrorKind::Damaged,
-        "keys/ is empty",
+        ErrorKind::WrongPassphrase,
+        "passphrase",
     );
-    fixture.restore(&saved.id, "/volumes/db")?;
     Ok(())
 }

@@ -24,9 +24,9 @@ use self::packer::Packer;
 use self::queue::Queue;
 use self::source::Source;
 use self::trees::{TreeBuilder, Trees};
+use super::Session;
 use super::index::{Index, Verify};
 use super::snapshots::{CLUSTER_TAG, GROUP_TAG, RECORD_KEY, Record, Series, describe};
-use super::{Session, open};
 use crate::child::{failure, progress};
 use crate::error::{ErrorKind, Result, damaged, lost};
 use crate::keep;
@@ -54,11 +54,6 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
         file.paths.add(path.display().to_string());
     }
     let source = Source::open(&request, file.time.timestamp())?;
-    if !open::has_key_file(&*session.store)? {
-        return Err(ErrorKind::Damaged.error(
-            "the folder keys/ is empty, so the passphrase would not open this backup: bring its files back, or create a new repository",
-        ));
-    }
     session.lock()?;
 
     let series = Series::read(session, &request.cluster, &request.group)?;

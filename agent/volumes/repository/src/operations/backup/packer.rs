@@ -22,7 +22,7 @@ use crate::operations::open::PACK_BYTES;
 
 const PACK_BLOBS_MAX: usize = 10_000;
 const INDEX_BLOBS_MAX: usize = 20_000;
-/// A backup that is interrupted loses the uploads since its last index file.
+/// Time after which a full pack is followed by an index file. An interrupted backup loses the uploads since its last index file.
 const INDEX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub struct Packer<'a> {

@@ -169,6 +169,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/setup/deps bench
 	@tests/setup/newest-docker
 	@tests/setup/proxy-peers
+	@tests/setup/wireguard-peer
 	@tests/setup/docker-plugins
 	@tests/setup/backup-tools
 	@tests/images/build

@@ -18,16 +18,17 @@ use super::{
     net,
     ours::Ours,
     ports::deploy,
-    tunnel::ManualTunnel,
+    tunnel::WireguardGo,
 };
 use cluster_tests::Lab;
 
 const REPEATS: usize = 5;
 const REQUESTS: usize = 500;
+const TUNNEL: &str = "--net=/run/clusterd/netns/encrypted";
 const PORT: u16 = 5204;
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Measures between a task on node1 and one on node2, without and with encryption in turn, and through a tunnel made by hand.
+/// Measures between a task on node1 and one on node2, without and with encryption in turn, and through wireguard-go.
 ///
 /// # Errors
 /// If the cluster doesn't start or a connection fails.
@@ -41,14 +42,14 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     };
     let file = format!(
         "services: {{client: {{{}, command: sleep 1000000}}, server: {{{}, x-routes: ['http://bench.test -> 80'], \
-         command: [sh, -c, 'echo page >/tmp/index.html; exec httpd -f -h /tmp']}}}}",
+         command: [sh, -ec, 'echo page >/tmp/index.html; exec httpd -f -h /tmp']}}}}",
         on(1),
         on(2)
     );
     deploy(lab, "enc", &file)?;
     let task = |name| system.tasks_of(name)?.pop().context("no task runs");
     let (client, server) = (task("enc_client")?, task("enc_server")?);
-    let manual = ManualTunnel::create(lab)?;
+    let peer = WireguardGo::start(lab)?;
     let mut runs = BTreeMap::<_, Vec<f64>>::new();
     let mut add =
         |row: &str, unit, value| runs.entry((row.to_owned(), unit)).or_default().push(value);
@@ -64,12 +65,25 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
                 "ms",
                 latency_ms(lab.node(1).address())?,
             );
+            add(
+                &format!("{kind}-route-requests"),
+                "requests",
+                REQUESTS as f64,
+            );
             let stream = net::throughput_gbit(client.pid, server.pid, &server.address.to_string())?;
             add(&format!("{kind}-network"), "Gbit/s", stream);
             if encrypt {
-                let by_hand = manual.throughput_gbit()?;
-                add("encrypted-tunnel-by-hand", "Gbit/s", by_hand);
-                add("encrypted-network-of-tunnel", "%", stream / by_hand * 100.0);
+                add(
+                    "encrypted-tunnel-sent",
+                    "MB",
+                    checked_tunnel_megabytes(lab, stream)?,
+                );
+                add("encrypted-wireguard-go", "Gbit/s", peer.plain_gbit()?);
+                add(
+                    "encrypted-wireguard-go-with-vxlan",
+                    "Gbit/s",
+                    peer.vxlan_gbit()?,
+                );
             }
         }
     }
@@ -77,6 +91,21 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         .iter()
         .map(|((row, unit), runs)| Figure::of(row, "ours", unit, runs));
     figures.collect::<Option<_>>().context("no figure")
+}
+
+/// Returns the megabytes that node1 has sent through its tunnel. Fails if they are less than a second of the stream.
+fn checked_tunnel_megabytes(lab: &Lab, stream_gbit: f64) -> Result<f64> {
+    let links = lab
+        .node(1)
+        .run_json(["nsenter", TUNNEL, "ip", "-j", "-s", "link", "show", "wg0"])?;
+    let bytes = links[0]["stats64"]["tx"]["bytes"]
+        .as_f64()
+        .context("the tunnel has no counters")?;
+    ensure!(
+        bytes > stream_gbit * 1e9 / 8.0,
+        "the stream was not encrypted"
+    );
+    Ok(bytes / 1e6)
 }
 
 /// Switches while one task sends a datagram each millisecond, and returns the longest time in which none has arrived.

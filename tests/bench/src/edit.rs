@@ -1,15 +1,16 @@
 //! Rows `edit-*`: from a changed line of a Flask application to its page, with one replica, `build:`, no init and no health check.
 //!
-//! `edit-backup` adds a migration and a restore point of 1 GB, which `edit-archive` takes from the log. `edit-docker` has the peers.
+//! `edit-backup` adds a migration and a restore point of 1 GB, which `edit-archive` takes from the log.
+//! Before each of their edits, transactions change the large table. `edit-docker` has the peers.
 //! `edit-examples` does the same for the routed applications in `docs/examples`.
 
 mod examples;
 
 use super::postgres::{SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Samples, sh};
-use super::{System, figure::Figure, swarm::Swarm};
+use super::{System, checks::checked_count, docker::seconds, figure::Figure, swarm::Swarm};
 use anyhow::{Context, Result, anyhow};
-use cluster_tests::{Lab, paths, wait_for, web::Client};
+use cluster_tests::{Lab, paths, s3, wait_for, web::Client};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,6 +27,9 @@ RUN ["python3", "-c", "import os\nfor n in range(5000): open(str(n), 'w').write(
 WORKDIR /app
 COPY . .
 CMD ["app.py", "5000"]"#;
+
+/// Changes each large file of the database, so that a backup has to read it.
+const TRANSACTIONS: &str = "clusterctl exec notes_db sh -ec 'pgbench -U postgres -nt 100 postgres; psql -U postgres -c checkpoint'";
 
 fn project() -> Value {
     json!({
@@ -70,14 +74,27 @@ impl Site<'_> {
 
     /// Changes the line and runs a command several times, while a client asks for the page.
     fn edit(&self, row: &str, file: &str, command: &str, samples: &mut Samples) -> Result<()> {
+        self.edit_after("true", row, file, command, samples)
+    }
+
+    /// Does the same as [`Self::edit`], and runs the script `before` ahead of each edit.
+    fn edit_after(
+        &self,
+        before: &str,
+        row: &str,
+        file: &str,
+        command: &str,
+        samples: &mut Samples,
+    ) -> Result<()> {
         let client = Client::new(self.0.node(1).address());
         wait_for("the page", PAGE_LIMIT, || page(&client).map(|_| true))?;
         for version in (1..=EDITS).map(|number| format!("version-{row}-{number}")) {
             self.sh(&format!(
-                "sed -i 's/version-[-a-z0-9]*/{version}/' {file}; sync"
+                "{before}; sed -i 's/version-[-a-z0-9]*/{version}/' {file}; sync"
             ))?;
             let (began, mut live, mut longest, mut failed) =
                 (Instant::now(), None, Duration::ZERO, 0);
+            let mut answered = 0;
             let ended = thread::scope(|scope| {
                 let deploy = scope.spawn(|| {
                     self.sh(&format!("export VERSION={version}; {command}"))
@@ -87,6 +104,7 @@ impl Site<'_> {
                 while !deploy.is_finished() || live.is_none() && running.elapsed() < PAGE_LIMIT {
                     match page(&client) {
                         Ok(page) => {
+                            answered += 1;
                             live = live.or(page.contains(&version).then(|| began.elapsed()));
                             // The wait includes the failed attempts before a success.
                             (longest, asked) =
@@ -111,6 +129,7 @@ impl Site<'_> {
                 ),
                 (format!("{row}-command"), "s", ended.as_secs_f64()),
                 (format!("{row}-longest-wait"), "s", longest.as_secs_f64()),
+                (format!("{row}-answered"), "requests", answered.into()),
                 (format!("{row}-failed"), "requests", failed.into()),
             ]);
         }
@@ -139,7 +158,14 @@ fn ours(bin_dir: &Path, row: &str, samples: &mut Samples) -> Result<()> {
     file["services"]["web"]["x-routes"] = json!([format!("{URL} -> 5000")]);
     site.write("clusterctl", &file)?;
     site.sh("clusterctl deploy")?;
+    samples.add(vec![(
+        "edit-dependencies".into(),
+        "MB",
+        checked_dependencies(&site)?,
+    )]);
+    let mut before = "true";
     if row != "edit-plain" {
+        before = TRANSACTIONS;
         site.sh("clusterctl exec notes_db sh -ec 'pgbench -U postgres -qis 64 postgres; psql -U postgres -c checkpoint'
             CLUSTERCTL_PASSPHRASE=only-for-this-bench clusterctl repository create bench /srv/backups")?;
         let size = site.sh(&format!("clusterctl exec notes_db {SIZE_COMMAND}"))?;
@@ -162,10 +188,40 @@ fn ours(bin_dir: &Path, row: &str, samples: &mut Samples) -> Result<()> {
             "clusterctl deploy; until clusterctl volume ls | grep '{sign}'; do sleep 1; done"
         ))?;
     }
-    site.edit(row, "app.py", "clusterctl deploy", samples)?;
+    site.edit_after(before, row, "app.py", "clusterctl deploy", samples)?;
+    if row == "edit-backup" {
+        restic_backups(&site, samples)?;
+    }
     for _ in 0..EDITS {
         let floor = site.sh("clusterctl exec notes_web python3 app.py floor")?;
         samples.add(vec![("edit-floor".into(), "s", floor.trim().parse()?)]);
+    }
+    Ok(())
+}
+
+/// Returns the megabytes of the image's dependencies. Fails unless the Dockerfile has written all of them.
+fn checked_dependencies(site: &Site<'_>) -> Result<f64> {
+    let program =
+        r#"import os; print(sum(file.stat().st_size for file in os.scandir("/dependencies")))"#;
+    let bytes = site.sh(&format!("clusterctl exec notes_web python3 -c '{program}'"))?;
+    Ok(checked_count("bytes of dependencies", bytes.trim().parse()?, 200_000_000)? / 1e6)
+}
+
+/// Measures restic's backups of the database after its first one, with the same changes in between.
+fn restic_backups(site: &Site<'_>, samples: &mut Samples) -> Result<()> {
+    let restic = format!(
+        "RESTIC_PASSWORD=only-for-this-bench '{}' --quiet --cache-dir /srv/cache --repo /srv/restic",
+        s3::tool("restic")?.display()
+    );
+    let backup = format!("{restic} backup /var/lib/clusterd/volumes/notes_db/_data");
+    site.sh(&format!("{restic} init; {backup}"))?;
+    for _ in 0..EDITS {
+        site.sh(&format!("{TRANSACTIONS}; sync"))?;
+        samples.add(vec![(
+            "edit-backup-restic".into(),
+            "s",
+            seconds(|| site.sh(&backup))?,
+        )]);
     }
     Ok(())
 }

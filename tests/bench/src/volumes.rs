@@ -31,14 +31,16 @@ const FILES_PER_FOLDER: u64 = 100;
 /// Rewrites the first `$BYTES` of 1 % of the files, with a pause of a second after each pass. All nodes have the same
 /// uptime, which has a resolution of 10 ms.
 ///
-/// The script runs without pipefail, because `base64` always ends with SIGPIPE. [`Setup::checked_data`] detects an empty block.
+/// Each file starts with its own name, so that a backup can't store all of them as one chunk. The script runs without pipefail,
+/// because `base64` always ends with SIGPIPE.
 const SERVICE: &str = r#"
 note() { read now rest </proc/uptime; echo "$1 $now" >>/data/times; }
 trap 'note stop; exit 0' TERM
 note start
 while :; do
-    block=$(base64 /dev/urandom | head -c "$BYTES")
-    for file in /data/*/0; do if [ -f "$file" ]; then echo -n "$block" 1<>"$file"; fi; done
+    block=$(base64 /dev/urandom | head -c $((BYTES - 20)))
+    [ -n "$block" ]
+    for file in /data/*/0; do if [ -f "$file" ]; then echo -n "$file$block" 1<>"$file"; fi; done
     sleep 1
 done &
 wait"#;
@@ -260,10 +262,10 @@ impl Setup {
     }
 
     /// Returns the first bytes of each file that the service rewrites.
-    fn rewritten_prefixes(&self, volume: &Path) -> Result<Vec<[u8; 16]>> {
+    fn rewritten_prefixes(&self, volume: &Path) -> Result<Vec<[u8; 32]>> {
         let mut prefixes = Vec::new();
         for folder in 0..self.files.div_ceil(FILES_PER_FOLDER) {
-            let mut prefix = [0; 16];
+            let mut prefix = [0; 32];
             File::open(file(volume, folder * FILES_PER_FOLDER))?.read_exact(&mut prefix)?;
             prefixes.push(prefix);
         }

@@ -166,15 +166,17 @@ impl Example {
             port,
             ..
         } = self;
+        // PHP-FPM speaks FastCGI instead of HTTP.
+        let may_fail = command.contains("fpm");
         let script = format!(
             r#"read -r start idle </proc/uptime
             {command} >/dev/null 2>&1 &
             until busybox nc 127.0.0.1 {port} -e true 2>/dev/null; do kill -0 $! || exit; sleep 0.01; done
-            busybox wget -qO /dev/null --header "Host: notes.test" http://127.0.0.1:{port}/ 2>/dev/null
+            busybox wget -qO /dev/null --header "Host: notes.test" http://127.0.0.1:{port}/ || {may_fail}
             busybox awk "{{print \$1 - $start}}" /proc/uptime"#
         );
         let seconds = site.sh(&format!(
-            "clusterctl service run notes_{service} -- sh -c '{script}'"
+            "clusterctl service run notes_{service} -- sh -ec '{script}'"
         ))?;
         Ok(seconds.trim().parse()?)
     }

@@ -3,11 +3,11 @@
 //! It is measured at rest, and at the peaks of a backup and a restore, with a small database and with ten times as much.
 
 use super::backups::variables;
-use super::figure::Figure;
+use super::figure::{Figure, median};
 use super::memory::proportional_mib;
 use super::postgres::{SIZE_COMMAND, checked_megabytes};
 use super::volumes::{Samples, sh};
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::s3::S3Server;
 use cluster_tests::{Lab, paths, procfs, web::Client};
 use std::path::Path;
@@ -46,10 +46,22 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
             "only {} of our processes were found",
             at_rest.len()
         );
+        let rest = samples_mib(&lab, "sleep 30")?;
         let backup = peak_mib(&lab, "clusterctl volume backup shop_db")?;
         let restore = peak_mib(&lab, "clusterctl volume restore --as restored shop_db")?;
         let size = run(&lab, &format!("clusterctl exec shop_db {SIZE_COMMAND}"))?;
+        let restored = run(&lab, "du -sb /var/lib/clusterd/volumes/restored | cut -f1")?;
         samples.add(vec![
+            (
+                format!("footprint-{name}-restored"),
+                "MB",
+                checked_megabytes(&restored, scale)?,
+            ),
+            (
+                format!("footprint-{name}-processes"),
+                "processes",
+                at_rest.len() as f64,
+            ),
             (
                 format!("footprint-{name}-database"),
                 "MB",
@@ -58,7 +70,12 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
             (
                 format!("footprint-{name}-rest"),
                 "MiB",
-                at_rest.iter().sum(),
+                median(&rest).context("no sample")?,
+            ),
+            (
+                format!("footprint-{name}-rest-highest"),
+                "MiB",
+                rest.into_iter().fold(0.0, f64::max),
             ),
             (format!("footprint-{name}-backup"), "MiB", backup),
             (format!("footprint-{name}-restore"), "MiB", restore),
@@ -110,15 +127,20 @@ fn is_ours(process: &procfs::Process) -> bool {
 }
 
 fn peak_mib(lab: &Lab, script: &str) -> Result<f64> {
+    Ok(samples_mib(lab, script)?.into_iter().fold(0.0, f64::max))
+}
+
+/// Samples the total memory while a script runs. It varies even at rest, since the daemon returns unused pages every 15 s.
+fn samples_mib(lab: &Lab, script: &str) -> Result<Vec<f64>> {
     thread::scope(|scope| {
         let work = scope.spawn(|| run(lab, script));
-        let mut peak: f64 = 0.0;
+        let mut samples = Vec::new();
         while !work.is_finished() {
-            peak = peak.max(own_processes_mib()?.iter().sum());
+            samples.push(own_processes_mib()?.iter().sum());
             thread::sleep(SAMPLE_PAUSE);
         }
         work.join()
             .map_err(|_| anyhow!("a thread has panicked"))??;
-        Ok(peak)
+        Ok(samples)
     })
 }

@@ -75,7 +75,12 @@ fn scenario(lab: &Lab) -> Result<()> {
     manager.prints_soon(&query("select \"open\""), "open")?;
     ensure!(manager.ok(&query(&whole))? == "1", "posts are missing");
 
-    server.restic("shop", PASSPHRASE, &["check", "--read-data"])?;
+    // The backup that follows a restore may still hold its lock.
+    server.restic(
+        "shop",
+        PASSPHRASE,
+        &["check", "--read-data", "--retry-lock=1m"],
+    )?;
     let files = server.restic("shop", PASSPHRASE, &["ls", "latest"])?;
     contains(&files, &["/volumes/s_mysql-data/wordpress/wp_posts.ibd"])
 }

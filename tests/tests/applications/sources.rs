@@ -216,7 +216,7 @@ fn a_commit_reaches_nothing_outside_its_stack() {
         let waiting = git.push(
             "Wait",
             &web(
-                "healthcheck: {test: 'test -e /go', interval: 100ms, start_period: 1h}",
+                "healthcheck: {test: 'touch /checked; test -e /go', interval: 100ms, start_period: 1h}",
                 "",
             ),
         )?;
@@ -225,7 +225,8 @@ fn a_commit_reaches_nothing_outside_its_stack() {
             "for p in /proc/[0-9]*; do grep -qs -e --checkout $p/cmdline && grep -qs ^Uid:.65534 $p/status && ls $p/root | xargs; done; true",
             "files-of-the-commit git tmp",
         )?;
-        manager.prints_soon("c exec shop_web touch /go && echo done", "done")?;
+        // The old task may still run. Only the new one has a health check.
+        manager.prints_soon("c exec shop_web mv /checked /go && echo done", "done")?;
         contains(&result(manager, &waiting)?, &["succeeded"])?;
         manager.ok("docker tag busybox:1 127.0.0.1:1/loaded")?;
         for Case { script, reason } in beyond_the_stack() {

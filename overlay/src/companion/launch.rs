@@ -22,10 +22,6 @@ use std::{
 /// First argument of a program that is started as a companion. The service's name and the run folder follow.
 pub const ARGUMENT: &str = "companion";
 
-/// Lets each thread reuse the small blocks of many requests without a lock. The default cache holds 7 of each size, and its
-/// overflow is merged again at each large allocation.
-const MALLOC_SETTINGS: &str = "glibc.malloc.tcache_count=256:glibc.malloc.mxfast=0";
-
 static USE_PROCESSES: AtomicBool = AtomicBool::new(false);
 
 /// Declares that this program calls [`main`] when its first argument is [`ARGUMENT`]. In other programs, companions are
@@ -59,7 +55,6 @@ pub(super) fn launch<S: Service>(host: &Ns, run_dir: &Path, listener: OwnedFd) -
             .args([ARGUMENT, S::NAME])
             .arg(&run_dir)
             .env_clear()
-            .env("GLIBC_TUNABLES", MALLOC_SETTINGS)
             .current_dir("/")
             .stdin(listener)
             .stdout(Stdio::null())

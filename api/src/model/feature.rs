@@ -258,6 +258,7 @@ impl VolumePolicy {
             backup,
             standby: _,
             skips_backup: _,
+            ended_backup: _,
         } = self;
         backup
             .as_ref()

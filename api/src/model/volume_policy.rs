@@ -18,6 +18,9 @@ pub struct VolumePolicy {
     /// Leaves the volume out of the backups of its services' other volumes (`x-backup: false`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_backup: bool,
+    /// Options of the backups that `restore --rehearse` has turned off. The restore of a dump still needs their `load`.
+    #[serde(skip)]
+    pub ended_backup: Option<BackupOptions>,
 }
 
 impl VolumePolicy {
@@ -27,6 +30,22 @@ impl VolumePolicy {
         self.backup
             .as_ref()
             .is_some_and(|backup| backup.point_in_time_ms.is_some())
+    }
+
+    /// Returns the options with which the volume's snapshots were made.
+    #[must_use]
+    pub fn backup_options(&self) -> Option<&BackupOptions> {
+        match &self.backup {
+            Some(backup) => Some(&backup.options),
+            None => self.ended_backup.as_ref(),
+        }
+    }
+
+    /// Turns the backups off, and keeps what a restore needs.
+    pub fn end_backups(&mut self) {
+        if let Some(backup) = self.backup.take() {
+            self.ended_backup = Some(backup.options);
+        }
     }
 
     /// Returns true if the policy has no setting.

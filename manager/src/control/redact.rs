@@ -81,7 +81,11 @@ fn hide_service(service: &mut proto::Service, found: &mut Vec<String>) {
 }
 
 fn hide_policy(policy: &mut proto::VolumePolicy, found: &mut Vec<String>) {
-    for options in policy.backup.iter_mut().flat_map(|it| &mut it.options) {
+    let scheduled = policy
+        .backup
+        .iter_mut()
+        .flat_map(|backup| &mut backup.options);
+    for options in scheduled.chain(&mut policy.ended_backup) {
         #[rustfmt::skip]
         let BackupOptions { before, after, dump, load, check, service: _, timeout_ms: _, stop: _, max_pause_ms: _, archive_every_ms: _, binds: _ } = options;
         for words in [before, after, dump, load, check] {

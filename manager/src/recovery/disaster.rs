@@ -4,7 +4,7 @@
 use super::{RecoverError, Restored, alone, is_there};
 use api::model::{
     AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, StackClone,
-    Timestamp, is_folder,
+    Timestamp, VolumePolicy, is_folder,
 };
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
@@ -208,7 +208,7 @@ impl Restored {
         }
         for stack in &mut tables.stacks {
             let policies = Arc::make_mut(stack).policies.values_mut();
-            policies.for_each(|policy| policy.backup = None);
+            policies.for_each(VolumePolicy::end_backups);
         }
         let outward = [
             RecordKind::Alert,

@@ -169,7 +169,7 @@ pub fn note(
 /// Returns the options of a volume's backups.
 #[must_use]
 pub fn backup_options<'a>(state: &'a State, name: &str) -> Option<&'a BackupOptions> {
-    Some(&policies(state).remove(name)?.backup.as_ref()?.options)
+    policies(state).remove(name)?.backup_options()
 }
 
 /// Returns the options of a volume's backups if they have a command that loads a dump.

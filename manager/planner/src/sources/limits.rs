@@ -175,7 +175,12 @@ pub fn problems(
             backup,
             standby: _,
             skips_backup: _,
+            ended_backup,
         } = policy;
+        // No Compose file has this field, and its `load` would run in the volume's service.
+        if ended_backup.is_some() {
+            check.require_exactly(format!("not the ended backups of {volume}"), "power".into());
+        }
         backup.iter().for_each(|it| check.backup(volume, it));
     }
     let foreign = foreign_images(state, &stack.name, source);

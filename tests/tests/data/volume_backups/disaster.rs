@@ -164,9 +164,14 @@ fn rehearse(lab: &Lab) -> Result<()> {
     create_offsite(real, &server)?;
     real.ok("c volume create --node node2 s_data")?;
     real.deploy(
-        "services: {db: {<<: *idle, volumes: ['data:/data'], deploy: {exclusive: true}}}
-volumes: {data: {x-backup: {to: offsite, schedule: '0 3 29 2 *', keep: {last: 1}}}}",
+        "services:
+  db: {<<: *idle, volumes: ['data:/data'], deploy: {exclusive: true}}
+  sql: {<<: *idle, stop_signal: SIGTERM, command: [sh, -c, 'trap true TERM; httpd -f & wait'], volumes: ['dumped:/data']}
+volumes:
+  data: {x-backup: {to: offsite, schedule: '0 3 29 2 *', keep: {last: 1}}}
+  dumped: {x-backup: {to: offsite, schedule: '0 3 29 2 *', dump: seq 999, load: 'cat >/data/rows'}}",
     )?;
+    real.ok("c volume backup s_dumped")?;
     real.ok(
         "c exec s_db sh -c 'echo real >/data/f'; c volume backup s_data; c backup --to offsite",
     )?;
@@ -187,6 +192,7 @@ volumes: {data: {x-backup: {to: offsite, schedule: '0 3 29 2 *', keep: {last: 1}
     )?;
     spare.prints(&restore, "This is a rehearsal")?;
     spare.prints_soon("c exec s_db cat /data/f", "real")?;
+    spare.prints_soon("c exec s_sql tail -1 /data/rows", "999")?;
     spare.prints("c repository ls --format json | jq -c '.[].users'", "[]")?;
     spare.ok(
         "c exec s_db sh -c 'echo rehearsed >/data/f'; c volume backup s_data; c leave --force",

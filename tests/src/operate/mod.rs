@@ -41,7 +41,7 @@ use cluster::Cluster;
 use step::Action;
 
 /// Commit of the last release, on which a run with an upgrade begins.
-const LAST_RELEASE: &str = "c795114e";
+const LAST_RELEASE: &str = "11246b67";
 
 /// End of a run that has failed.
 #[derive(Debug)]

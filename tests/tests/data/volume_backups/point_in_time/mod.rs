@@ -4,6 +4,7 @@ mod buckets;
 mod exactness;
 mod losses;
 mod repository;
+mod upgrade;
 
 use super::{create, tasks};
 use anyhow::{Result, ensure};

@@ -156,19 +156,129 @@ fn measure(server: &Ns, client: &Ns, addr: &str) -> f64 {
 
 mod vm {
     use super::*;
+    use crate::lab::inside;
+    use std::io::{Read, Write};
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
+    use std::thread;
+
+    const STREAM_MB: u32 = 4;
+    /// Prints the mean size of the next large packets on the tunnel's device, as the driver gets or delivers them.
+    const PACKET_SIZES: &str = r#"
+import socket
+tap = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
+tap.bind(("wg0", 3))
+tap.settimeout(60)
+sizes = []
+while sum(sizes) < 1e6:
+    size = len(tap.recv(70000))
+    if size > 1000:
+        sizes.append(size)
+print(sum(sizes) // len(sizes))"#;
+
+    /// The ends of a TCP stream, and the namespace of the sender's tunnel.
+    struct Path<'a> {
+        name: &'a str,
+        client: &'a Ns,
+        server: &'a Ns,
+        address: Ipv4Addr,
+        tunnel: &'a Ns,
+    }
+
+    impl Path<'_> {
+        fn send(&self) {
+            let listener = inside(self.server, || {
+                TcpListener::bind((self.address, 0)).unwrap()
+            });
+            let mut sender = inside(self.client, || {
+                TcpStream::connect(listener.local_addr().unwrap()).unwrap()
+            });
+            let mut receiver = listener.accept().unwrap().0;
+            let sending = thread::spawn(move || {
+                let megabyte = vec![0; 1_000_000];
+                (0..STREAM_MB).for_each(|_| sender.write_all(&megabyte).unwrap());
+            });
+            let mut megabyte = vec![0; 1_000_000];
+            (0..STREAM_MB).for_each(|_| receiver.read_exact(&mut megabyte).unwrap());
+            sending.join().unwrap();
+        }
+
+        /// Returns the packets that the tunnel has carried in both directions.
+        fn packets(&self) -> u32 {
+            let script = "ip -j -s link show wg0 | jq '.[0].stats64 | .rx.packets + .tx.packets'";
+            run_in(self.tunnel, script).trim().parse().unwrap()
+        }
+
+        /// Prints the costs of one stream, and returns its Mbit/s.
+        fn measure(&self) -> f64 {
+            let packets_before = self.packets();
+            let busy_before = busy_ms();
+            let start = Instant::now();
+            self.send();
+            let mbit = f64::from(8 * STREAM_MB) / start.elapsed().as_secs_f64();
+            println!(
+                "figure: {}: {mbit:.0} Mbit/s; for each of {STREAM_MB} MB, {:.1} ms of CPU time and {} packets",
+                self.name,
+                (busy_ms() - busy_before) / f64::from(STREAM_MB),
+                (self.packets() - packets_before) / STREAM_MB,
+            );
+            mbit
+        }
+
+        /// Returns the mean bytes of a packet at one end of the tunnel. With offload, they exceed the MTU.
+        fn packet_bytes(&self, end: &Ns) -> u32 {
+            thread::scope(|scope| {
+                let tap = scope.spawn(|| run_in(end, &format!("python3 -c '{PACKET_SIZES}'")));
+                while !tap.is_finished() {
+                    self.send();
+                }
+                tap.join().unwrap().trim().parse().unwrap()
+            })
+        }
+    }
+
+    /// Returns the CPU time of the whole machine, which includes WireGuard's kernel threads.
+    fn busy_ms() -> f64 {
+        let stat = std::fs::read_to_string("/proc/stat").unwrap();
+        let fields = stat.split_whitespace().skip(1).take(7);
+        let ticks: Vec<f64> = fields.map(|field| field.parse().unwrap()).collect();
+        let [user, nice, system, _idle, _iowait, irq, softirq] = ticks[..] else {
+            panic!("unknown format: {stat}");
+        };
+        10.0 * (user + nice + system + irq + softirq)
+    }
 
     #[test]
-    #[ignore = "a measurement with the kernel's WireGuard: make test-vm FILTER=figures"]
+    #[ignore = "a measurement with the kernel's WireGuard: COUNT_INSTRUCTIONS=1 make test-vm FILTER=figures"]
     fn throughput_compared_with_plain_wireguard() {
         let mut pair = crate::encryption::Pair::new();
         pair.encrypt(true);
         let ends = [0, 1].map(|n| Ns::open(&pair.lab.nodes[n].config().tunnel_path()).unwrap());
-        for _ in 0..5 {
-            let plain = measure(&ends[0], &ends[1], &node_addr(0).to_string());
-            let ours = measure(&pair.tasks[0].ns, &pair.tasks[1].ns, "10.0.9.2");
+        let plain = Path {
+            name: "plain WireGuard",
+            client: &ends[1],
+            server: &ends[0],
+            address: node_addr(0),
+            tunnel: &ends[1],
+        };
+        let ours = Path {
+            name: "between tasks",
+            client: &pair.tasks[1].ns,
+            server: &pair.tasks[0].ns,
+            address: Ipv4Addr::new(10, 0, 9, 2),
+            tunnel: &ends[1],
+        };
+        for path in [&plain, &ours] {
             println!(
-                "figure: {ours:.0} Mbit/s between tasks, {:.0} % of plain WireGuard",
-                ours / plain * 100.0
+                "figure: {}: packets enter WireGuard with {} bytes, and leave it with {}",
+                path.name,
+                path.packet_bytes(&ends[1]),
+                path.packet_bytes(&ends[0]),
+            );
+        }
+        for _ in 0..5 {
+            println!(
+                "figure: {:.0} % of plain WireGuard",
+                ours.measure() / plain.measure() * 100.0
             );
         }
     }

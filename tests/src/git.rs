@@ -66,6 +66,12 @@ impl Repository {
         })
     }
 
+    /// Returns the number of requests for the branches over plain HTTP. Each poll makes one.
+    pub fn polls(&self) -> Result<usize> {
+        let log = std::fs::read_to_string(self.folder.join("http.log"))?;
+        Ok(log.matches("/info/refs").count())
+    }
+
     /// Runs a script in the clone, and pushes what it has changed. Returns the commit's id.
     pub fn push(&self, subject: &str, script: &str) -> Result<String> {
         let script = format!(

@@ -1,4 +1,4 @@
-"""Serves `git http-backend`: git_http.py ROOT ADDRESS [PEM LOGIN]. Prints its port."""
+"""Serves `git http-backend`: git_http.py ROOT ADDRESS [PEM LOGIN]. Prints its port, and then the path of each request."""
 import base64, http.server, os, ssl, subprocess, sys
 
 root, address, *private = sys.argv[1:]
@@ -10,6 +10,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if private and self.headers["Authorization"] != "Basic " + base64.b64encode(private[1].encode()).decode():
             return self.wfile.write(b"HTTP/1.0 401 No\r\nWWW-Authenticate: Basic\r\n\r\n")
         path, _, query = self.path.partition("?")
+        print(path, flush=True)
         env = {"HTTP_" + name.upper().replace("-", "_"): value for name, value in self.headers.items()}
         env.update(PATH=os.environ["PATH"], GIT_PROJECT_ROOT=root, GIT_HTTP_EXPORT_ALL="1", PATH_INFO=path, QUERY_STRING=query)
         env.update(REQUEST_METHOD=self.command, CONTENT_TYPE=self.headers["Content-Type"] or "")

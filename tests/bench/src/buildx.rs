@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::checks::checked_count;
 use super::docker::{Docker, repeat_ms};
@@ -37,8 +37,14 @@ pub fn measure(
             .env("DOCKER_CONFIG", &config);
         run::with_timeout(&mut command, b"", LIMIT)?.checked()
     };
-    let mut report = |row, runs, context: &Path, cache| {
+    let mut report = |row: &str, runs, context: &Path, cache| {
+        let image_before = built_image(system)?;
         let times = repeat_ms(runs, || build(context, cache))?;
+        let is_same = built_image(system)? == image_before;
+        ensure!(
+            is_same == row.ends_with("-cached"),
+            "{row}: a build must give the same image only if it uses the cache"
+        );
         found(Figure::of(row, system.name(), "ms", &times))
     };
     images::write_context(&small)?;
@@ -76,6 +82,12 @@ pub fn measure(
         "MB",
         &[bytes / 1e6],
     ))
+}
+
+/// Returns the time of creation and the layers of the last build's image.
+fn built_image(system: &dyn System) -> Result<String> {
+    let format = "{{.Created}} {{.RootFS.Layers}}";
+    Docker::of(system, 1)?.cli(&["image", "inspect", "-f", format, "built"])
 }
 
 /// Returns the size of each file that the last build has copied from the folders of the large context.

@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 
+use super::checks::checked_count;
 use super::docker::{Docker, repeat_ms, seconds};
 use super::{IMAGE, System, figure::Figure};
 use cluster_tests::sockets::open_on;
@@ -33,6 +34,7 @@ RUN rm lib/1*
 EXPOSE 8080
 CMD ["./app.sh"]
 "#;
+const RUN_AND_COPY_STEPS: usize = 5;
 
 type Report<'a> = &'a mut dyn FnMut(&str, &'static str, &[f64]) -> Result<()>;
 
@@ -64,20 +66,38 @@ pub(super) fn write_context(dir: &Path) -> Result<()> {
     Ok(fs::write(dir.join("app.sh"), "#!/bin/sh\nseq 100000\n")?)
 }
 
+/// Checks the number of `RUN` and `COPY` steps that a build has taken from the cache.
+fn check_cached(output: &str, expected: usize) -> Result<()> {
+    let cached = output
+        .split("Step ")
+        .filter(|step| step.contains(": RUN ") || step.contains(": COPY "))
+        .filter(|step| step.contains("Using cache"));
+    checked_count("cached steps", cached.count(), expected).map(drop)
+}
+
 fn build(docker: &Docker, report: Report<'_>) -> Result<()> {
     let context = tempfile::tempdir()?;
     write_context(context.path())?;
     let folder = context.path().display().to_string();
-    let build = |cache| docker.cli(&["build", cache, "-t", "built", &folder]);
     report(
         "images-build",
         "ms",
-        &repeat_ms(REPEATS, || build("--no-cache=true"))?,
+        &repeat_ms(REPEATS, || {
+            check_cached(
+                &docker.cli(&["build", "--no-cache", "-t", "built", &folder])?,
+                0,
+            )
+        })?,
     )?;
     report(
         "images-build-cached",
         "ms",
-        &repeat_ms(3 * REPEATS, || build("--no-cache=false"))?,
+        &repeat_ms(3 * REPEATS, || {
+            check_cached(
+                &docker.cli(&["build", "-t", "built", &folder])?,
+                RUN_AND_COPY_STEPS,
+            )
+        })?,
     )?;
 
     let mut archive = tar::Builder::new(Vec::new());
@@ -89,13 +109,13 @@ fn build(docker: &Docker, report: Report<'_>) -> Result<()> {
             output.contains("Successfully built"),
             "the build failed: {output}"
         );
-        Ok(())
+        Ok(output)
     };
     post()?;
     report(
         "images-build-cached-socket",
         "ms",
-        &repeat_ms(3 * REPEATS, post)?,
+        &repeat_ms(3 * REPEATS, || check_cached(&post()?, RUN_AND_COPY_STEPS))?,
     )
 }
 

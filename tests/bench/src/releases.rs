@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::checks::{checked_tasks, strict_shell};
 use super::{IMAGE, figure::Figure, memory, volumes::Samples};
+use cluster_tests::shell::contains;
 use cluster_tests::web::{Client, Load};
 use cluster_tests::{Lab, paths, run, wait_for};
 
@@ -33,22 +34,68 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// The machine's nginx, which completes its requests at SIGQUIT.
 const SERVE: &str = "ln -s usr/lib usr/lib64 /; mkdir -p /var/lib/nginx; exec /usr/sbin/nginx -e stderr -c /nginx.conf";
 
-/// A release: its name in the rows, its image, the command of its server and that of its migration.
-type Release = (&'static str, &'static str, &'static str, &'static str);
+#[derive(Clone, Copy)]
+struct Release {
+    /// Name in the rows.
+    name: &'static str,
+    image: &'static str,
+    command: &'static str,
+    migration: &'static str,
+    /// Port that the route names.
+    port: u16,
+    /// Words with which `deploy` names the cause of the failure.
+    cause: &'static str,
+}
 
-const GOOD: Release = ("good", IMAGE, SERVE, "true");
+const GOOD: Release = Release {
+    name: "good",
+    image: IMAGE,
+    command: SERVE,
+    migration: "true",
+    port: 80,
+    cause: "",
+};
 /// The same server on 127.0.0.1 only, where the health check finds it.
 const LOOPBACK: &str = "ln -s usr/lib usr/lib64 /; mkdir -p /var/lib/nginx; sed s/80/127.0.0.1:80/ /nginx.conf >/own.conf; exec /usr/sbin/nginx -e stderr -c /own.conf";
 /// Replicas and order of the updates.
 const SHAPES: [(u32, &str); 3] = [(1, "stop-first"), (2, "stop-first"), (1, "start-first")];
 const BAD: [Release; 6] = [
-    ("loopback", IMAGE, LOOPBACK, "true"),
-    // Its route names a port on which nothing listens.
-    ("wrong-port", IMAGE, SERVE, "true"),
-    ("crash", IMAGE, "exit 1", "true"),
-    ("image", "127.0.0.1:1/missing:1", SERVE, "true"),
-    ("migration", IMAGE, SERVE, "exit 1"),
-    ("unhealthy", IMAGE, "exec sleep 1000000", "true"),
+    Release {
+        name: "loopback",
+        command: LOOPBACK,
+        cause: "listen at 0.0.0.0",
+        ..GOOD
+    },
+    Release {
+        name: "wrong-port",
+        port: 81,
+        cause: "listens on port 80",
+        ..GOOD
+    },
+    Release {
+        name: "crash",
+        command: "echo broken program; exit 1",
+        cause: "broken program",
+        ..GOOD
+    },
+    Release {
+        name: "image",
+        image: "127.0.0.1:1/missing:1",
+        cause: "refused",
+        ..GOOD
+    },
+    Release {
+        name: "migration",
+        migration: "echo broken migration; exit 1",
+        cause: "broken migration",
+        ..GOOD
+    },
+    Release {
+        name: "unhealthy",
+        command: "exec sleep 1000000",
+        cause: "health check",
+        ..GOOD
+    },
 ];
 
 pub(super) fn up(bin_dir: &Path, nodes: usize) -> Result<Lab> {
@@ -66,10 +113,17 @@ pub(super) fn shell(lab: &Lab, script: &str) -> Result<cluster_tests::Output> {
 
 fn deploy(
     lab: &Lab,
-    (name, image, command, migration): Release,
+    release: Release,
     (replicas, order): (u32, &str),
 ) -> Result<cluster_tests::Output> {
-    let port = if name == "wrong-port" { 81 } else { 80 };
+    let Release {
+        name,
+        image,
+        command,
+        migration,
+        port,
+        ..
+    } = release;
     let script = format!(
         "cat >compose.yml <<'END'
 services:
@@ -111,6 +165,7 @@ pub fn bad(bin_dir: &Path) -> Result<Vec<Figure>> {
             let deployed = deploy(&lab, release, shape)?;
             let seconds = began.elapsed().as_secs_f64();
             ensure!(!deployed.success(), "{}", deployed.stdout);
+            contains(&deployed.stdout, &[release.cause])?;
             load.advance(100)?;
             shell(&lab, "clusterctl stack rollback s")?.checked()?;
             load.advance(100)?;
@@ -120,7 +175,7 @@ pub fn bad(bin_dir: &Path) -> Result<Vec<Figure>> {
                 .iter()
                 .take(5)
                 .for_each(|it| eprintln!("{it}"));
-            let row = |name: &str| format!("release-{}-{replicas}-{order}-{name}", release.0);
+            let row = |name: &str| format!("release-{}-{replicas}-{order}-{name}", release.name);
             samples.add(vec![
                 (row("sent"), "requests", outcome.sent as f64),
                 (row("failed"), "requests", outcome.failures.len() as f64),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::checks::checked_objects;
 use super::releases::shell;
@@ -98,7 +98,15 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         std::thread::sleep(REST);
         anyhow::Ok((cpu_seconds(daemon)? - before) * 100.0 / REST.as_secs_f64())
     };
-    let (entries, linked) = (index()?, percent()?);
+    let entries = index()?;
+    let earlier_polls = git.polls()?;
+    let linked = percent()?;
+    let polls = (git.polls()? - earlier_polls) as f64;
+    // The intervals vary, so some sources poll just outside the period.
+    ensure!(
+        polls >= 0.8 * f64::from(STACKS),
+        "{STACKS} sources made only {polls} polls"
+    );
     let writes = index()? - entries;
     // Each Git link has deployed one service.
     let stacks = checked_objects(lab.node(1), "service", usize::try_from(STACKS)?)?;
@@ -109,6 +117,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         ("cpu-linked".into(), "%", linked),
         ("cpu-unlinked".into(), "%", percent()?),
         ("sources-writes".into(), "entries", writes),
+        ("sources-polls".into(), "requests", polls),
         ("sources-stacks".into(), "stacks", stacks),
     ]);
     Ok(samples.figures())

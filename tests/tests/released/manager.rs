@@ -54,6 +54,7 @@ services:
     command: httpd -f -h /pages
     volumes: ['pages:/pages']
     x-routes: ['https://site.test -> 80']
+    x-assets: /bin
 volumes:
   schema: {}
   pages: {x-backup: {to: spare, schedule: '0 3 * * *'}, x-standby: {every: 1m}}
@@ -112,6 +113,8 @@ fn record_release() -> Result<()> {
         clusterctl cluster update --trusted-proxy 192.0.2.0/24
         echo user:fixture | clusterctl dns add example.test --provider http --server {dns} --credentials -
         clusterctl stack link blog {source} --allow image:busybox
+        clusterctl stack link docs --uploads --allow image:busybox
+        clusterctl user add pipeline --role deployer --stack docs --token
         clusterctl deploy -c first.yml notes
         V=2 clusterctl deploy -c first.yml notes
         clusterctl deploy -c second.yml notes

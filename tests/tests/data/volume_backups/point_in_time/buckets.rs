@@ -22,7 +22,7 @@ fn a_fold_reads_no_piece_and_an_emptied_bucket_is_a_fault() {
         }
         node.ok("c volume backup s_db")?;
         let log = std::fs::read_to_string(server.folder("").join("../../log"))?;
-        let reads: Vec<&str> = log.lines().filter(|line| line.contains("Open: flags=O_RDONLY")).collect();
+        let reads: Vec<&str> = log.lines().filter(|line| line.contains("GET OBJECT")).collect();
         ensure!(reads.iter().any(|line| line.contains("/config")), "the log has no reads");
         ensure!(reads.iter().all(|line| !line.contains("/wal/")), "{reads:#?}");
 

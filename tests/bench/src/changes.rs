@@ -30,6 +30,8 @@ use cluster_tests::{Lab, Node, paths, run};
 
 const NODES: usize = 50;
 const TASKS: usize = 1_000;
+/// Number of services that each deploy adds. The nodes share this machine's CPUs, so starts would time out if all began at once.
+const SERVICES_PER_DEPLOY: usize = 10;
 /// Number of changes with a preferred node, and of those without.
 const PREFERRED_CHANGES: usize = 100;
 const SHARED_CHANGES: usize = 20;
@@ -98,8 +100,11 @@ impl Cluster {
             });
             (format!("t{n}"), spec)
         };
-        let all: Map<_, _> = (0..services).map(service).collect();
-        deploy(&lab, "many", &json!({"services": all}).to_string())?;
+        for first in (0..services).step_by(SERVICES_PER_DEPLOY) {
+            let count = services.min(first + SERVICES_PER_DEPLOY);
+            let specs: Map<_, _> = (0..count).map(service).collect();
+            deploy(&lab, "many", &json!({"services": specs}).to_string())?;
+        }
         thread::sleep(SETTLING);
         Ok(Self {
             lab,

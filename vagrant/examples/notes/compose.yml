@@ -18,7 +18,7 @@ services:
     image: postgres:17
     environment: {POSTGRES_PASSWORD: "${DB_PASSWORD:?}"}
     volumes: ["db:/var/lib/postgresql/data"]
-    healthcheck: {test: pg_isready -h 127.0.0.1, start_period: 5m}
+    healthcheck: {test: pg_isready -h 127.0.0.1 -U postgres, start_period: 5m}
 
 volumes:
   db:

@@ -782,6 +782,16 @@ mod tests {
     }
 
     #[test]
+    fn the_commands_of_ended_backups_need_root_access() {
+        let mut shop = web_stack("shop", "volumes: ['data:/d']", "volumes: {data: }");
+        assert_needs(&two_nodes(), &shop, "image:app", None);
+
+        let policy = shop.policies.entry("shop_data".into()).or_default();
+        policy.ended_backup = Some(api::model::BackupOptions::default());
+        assert_needs(&two_nodes(), &shop, "image:app", Some("power"));
+    }
+
+    #[test]
     fn a_rollback_to_a_commit_needs_its_permissions() {
         use crate::deploy::{Author, Rollback, rollback};
         let external =

@@ -14,8 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// All releases before this one, oldest first. None is ever dropped, because an upgrade may skip any number of them.
-const RELEASES: &[&str] = &["0.1.0", "8d19223", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+/// All recorded releases, oldest first. None is ever dropped, because an upgrade may skip any number of them.
+const RELEASES: &[&str] = &[
+    "0.1.0", "8d19223", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0",
+];
 
 /// Recordings of each release `@`, from the root of the repository. The tests of other crates read all that they find.
 const RECORDINGS: &[&str] = &[

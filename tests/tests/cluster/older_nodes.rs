@@ -169,7 +169,13 @@ fn releases_work_under_each_leader([manager, new, old]: [Shell<'_>; 3]) -> Resul
         "c cluster update --encrypt=true",
         "node node3 runs an earlier version",
     )?;
-    fails_and_returns(manager, 3)
+
+    // With all managers upgraded, the stack rolls back without a command.
+    manager.ok("V=3 c deploy shop")?;
+    manager.fails("V=bad c deploy shop", "stack shop is back on release 7")?;
+    new.prints("c status --format json || true", "release 8")?;
+    old.prints(page, "version 3")?;
+    new.prints(page, "version 3")
 }
 
 mod long {

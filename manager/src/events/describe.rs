@@ -3,8 +3,8 @@
 use super::{records, settings, volumes};
 use api::convert;
 use api::model::{
-    Availability, BackupRecord, ClusterVolume, CopyState, Node, NodeState, RecordContent, Release,
-    Role, Service, Task, TaskState, Timestamp, UpdateState, VolumeCopy,
+    Availability, BackupRecord, ClusterVolume, CopyState, Node, NodeState, Reason, RecordContent,
+    Release, Role, Service, Task, TaskState, Timestamp, UpdateState, VolumeCopy,
 };
 use api::proto::ClusterEvent;
 use api::state::{Event, State};
@@ -351,7 +351,12 @@ fn service(old: Option<&Service>, new: Option<&Service>) -> Vec<ClusterEvent> {
             UpdateState::RollbackPaused => "rollback paused",
             UpdateState::RolledBack => "rollback completed",
         };
-        events.push(event(action, &update.message));
+        // A stack's automatic rollback stores this reason too. If a user has asked, the event's actor says so.
+        if Reason::RollbackRequested.is_in(&update.message) {
+            events.push(event(action, ""));
+        } else {
+            events.push(event(action, &update.message));
+        }
     }
     events
 }

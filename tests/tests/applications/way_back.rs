@@ -47,6 +47,9 @@ fn errors_behind_a_web_server_return_all_services() {
         node.prints(CURL, "v1")?;
         node.prints("c exec s_worker env", "V=1")?;
         node.prints("c status", "back on release 1")?;
+        let events = node.ok("c events --filter type=service")?;
+        contains(&events, &["rollback started"])?;
+        ensure!(!events.contains("a user asked"), "{events}");
 
         // Only visitors ask for this page.
         node.ok(&format!("{CURL}/cgi-bin/cart"))?;

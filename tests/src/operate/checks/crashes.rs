@@ -15,7 +15,11 @@ const PATTERN: &str = "terminating.any.other.active.server.processes";
 pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
     let command = format!("service logs --grep {PATTERN} {}", Store::Db.name());
     let log = poll("the database's log is read", || {
-        clusterctl(cluster.entry(), &command)?.checked()
+        let log = clusterctl(cluster.entry(), &command)?;
+        if lacks_only_removed_nodes(&log.stderr) {
+            return Ok(log);
+        }
+        log.checked()
     })?;
     let is_excused = std::mem::take(&mut cluster.may_crash);
     for line in log.stdout.lines().chain(log.stderr.lines()) {
@@ -28,4 +32,19 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns true if a search has failed only because the logs of removed nodes are gone.
+fn lacks_only_removed_nodes(stderr: &str) -> bool {
+    let notices: Vec<&str> = stderr
+        .lines()
+        .filter(|line| line.starts_with("clusterctl: "))
+        .collect();
+    let Some((error, causes)) = notices.split_last() else {
+        return false;
+    };
+    error.contains("the log is incomplete")
+        && causes
+            .iter()
+            .all(|cause| cause.contains("when it was removed"))
 }

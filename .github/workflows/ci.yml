@@ -31,6 +31,20 @@ jobs:
           name: lint
       - run: make lint
 
+  # Code for Linux alone can break the Mac's client, and no test would notice.
+  macos-client:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - uses: ./.github/actions/cache
+        with:
+          name: macos-client
+      - run: make macos PROFILE=dev
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

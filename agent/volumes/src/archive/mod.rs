@@ -17,8 +17,6 @@ pub use portable::{Owners, pack_portable};
 #[cfg(target_os = "linux")]
 pub use {pack::pack, unpack::unpack};
 
-use crate::tar_reader::EXTENTS_MAX;
-
 /// Headers and content are padded to multiples of this size.
 const SECTOR_BYTES: usize = 512;
 

@@ -7,9 +7,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::headers::write_headers;
-use super::{EXTENTS_MAX, SECTOR_BYTES, padding};
+use super::{SECTOR_BYTES, padding};
 use crate::entry::Kind;
 use crate::error::Context;
+use crate::tar_reader::EXTENTS_MAX;
 use crate::walk::{HardLinks, Mounts, Walk};
 use crate::{BUFFER_BYTES, extents};
 

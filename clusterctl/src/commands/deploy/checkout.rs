@@ -25,6 +25,8 @@ use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::io::{self, Read, Write};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
+#[cfg(target_os = "linux")]
+use support::child::enter;
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Longest wait for the tasks. Nobody is there to choose a `--timeout`.
@@ -32,6 +34,12 @@ pub(super) const TASKS_TIMEOUT: Duration = Duration::from_secs(1_800);
 const LINKS_MAX: u32 = 40;
 /// Bytes of the paths that a run stores. With more, it stores the whole repository as its input.
 const INPUT_BYTES_MAX: usize = 2_048;
+
+/// Fails, because only a manager deploys a checkout, and managers run on Linux.
+#[cfg(not(target_os = "linux"))]
+fn enter(_folder: &Path) -> io::Result<bool> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 pub struct Checkout {
     stack: String,
@@ -71,7 +79,7 @@ impl Checkout {
         let outer = checkout.root.parent().unwrap_or(&checkout.root).to_owned();
         let inner = |path: &Path| anyhow::Ok(Path::new("/").join(path.strip_prefix(&outer)?));
         let here = inner(&std::env::current_dir()?)?;
-        if support::child::enter(&outer).context("can't confine the deploy to its checkout")? {
+        if enter(&outer).context("can't confine the deploy to its checkout")? {
             checkout.root = inner(&checkout.root)?;
             std::env::set_current_dir(here)?;
             // Only an earlier choice makes this fail, and there is none.

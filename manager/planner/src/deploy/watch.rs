@@ -74,14 +74,13 @@ fn path_of(url: &str) -> Option<&str> {
 
 /// Returns true if a release that has not worked may be the reason why the site fails now.
 fn may_break_site(state: &State, release: &Release) -> bool {
-    let is_undone = release
-        .returned()
-        .is_some_and(|back| back.step == WayBackStep::Done && back.stays.is_empty())
-        && !release
-            .watch
-            .checks
-            .iter()
-            .any(|check| check.has_regressed());
+    let is_undone = release.returned().is_some_and(|back| {
+        back.step == WayBackStep::Done && back.stays.is_empty() && back.problem.is_empty()
+    }) && !release
+        .watch
+        .checks
+        .iter()
+        .any(|check| check.has_regressed());
     matches!(
         release.result,
         ReleaseResult::Deploying | ReleaseResult::Failed

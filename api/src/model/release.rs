@@ -217,6 +217,13 @@ impl Release {
         self.restores.is_some() && !self.saves_data && !self.data.is_empty()
     }
 
+    /// Returns true for a rollback without data that has failed. It has run no job and replaced no volume, so the data is
+    /// still that of the release before it.
+    #[must_use]
+    pub fn is_failed_rollback_of_code(&self) -> bool {
+        self.restores.is_some() && self.result == ReleaseResult::Failed && !self.returns_data()
+    }
+
     /// Returns the backups that it has taken.
     pub fn restore_point(&self) -> impl Iterator<Item = &ReleaseData> {
         let saved = self.data.iter().filter(|it| !it.snapshot.is_empty());

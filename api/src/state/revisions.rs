@@ -194,12 +194,14 @@ impl State {
     /// Returns the release to which a stack returns by itself if this one fails.
     #[must_use]
     pub fn way_back_target(&self, release: &Release) -> Option<&Release> {
-        if !release.watch.allows_way_back() {
+        if release.restores.is_some() || !release.watch.allows_way_back() {
             return None;
         }
-        // A user has left the version before a failed rollback, and may have replaced its data.
+        // A user has left the version before an unfinished rollback, and may have replaced its data.
         let earlier = self.applied_releases(&release.stack).take_while(|other| {
-            other.restores.is_none() || other.result == ReleaseResult::Succeeded
+            other.restores.is_none()
+                || other.result == ReleaseResult::Succeeded
+                || other.is_failed_rollback_of_code()
         });
         first_stable(earlier.filter(|other| {
             other.number < release.number && other.result == ReleaseResult::Succeeded

@@ -55,7 +55,14 @@ pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
 #[must_use]
 pub fn after<'a>(state: &'a State, target: &Release) -> Option<&'a Release> {
     let mut all = state.applied_releases(&target.stack).rev();
-    all.find(|it| it.number > target.number && it.restore_point().next().is_some())
+    all.find(|release| release.number > target.number && has_usable_point(release))
+}
+
+fn has_usable_point(release: &Release) -> bool {
+    let saved = release.restore_point().count();
+    // A rollback goes on if one of its backups fails. If the rollback fails too, the next release saves all of that data.
+    let is_superseded = release.is_failed_rollback_of_code() && saved < release.data.len();
+    saved > 0 && !is_superseded
 }
 
 /// Returns the volumes and folders that the services of a release write.
@@ -149,7 +156,10 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
                 .iter()
                 .any(|own| !target.has(&own.name, &own.template))
     };
-    let unsaved = between.into_iter().rfind(changes);
+    let unsaved = between
+        .into_iter()
+        .filter(|release| !release.is_failed_rollback_of_code())
+        .rfind(changes);
     for backup in point.restore_point() {
         let name = shell_word(&backup.volume);
         if let Some(other) = unsaved {

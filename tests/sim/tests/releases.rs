@@ -5,7 +5,14 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault.
-const RARE: [u64; 2] = [1_798_772_860, 1_798_854_741];
+const RARE: [u64; 6] = [
+    5_000_341,
+    5_002_593,
+    1_798_772_860,
+    1_798_854_741,
+    1_798_939_209,
+    1_798_939_252,
+];
 
 #[test]
 fn the_first_histories_pass_and_have_each_kind_of_step_and_interruption() {

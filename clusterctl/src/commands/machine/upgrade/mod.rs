@@ -1,5 +1,6 @@
 //! `clusterctl machine upgrade`
 
+mod archives;
 mod backup;
 mod dead_after;
 
@@ -108,6 +109,7 @@ impl Fleet {
         let uploads = all_or_errors(join_all(uploads).await)?;
         let manager = &self.members[0].client;
         warn_of_short_leases(manager).await?;
+        archives::warn_of_crash_recovery(manager).await?;
         report.backup = Some(
             backup
                 .create(manager)

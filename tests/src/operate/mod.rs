@@ -92,12 +92,17 @@ fn run_in_lab(
     cluster.postgres = postgres;
     let mut all = || {
         checks::encryption::switch(&mut cluster)?;
+        // 0.5.0 can crash PostgreSQL when it ends one of its own queries, as it does when it stops.
+        let mut runs_last_release = steps.contains(&Step::Act(Action::Upgrade));
+        cluster.may_crash = runs_last_release;
         stack::set_up(&mut cluster)?;
         for step in steps {
             *begun += 1;
             print(&format!("{begun}: {step}"));
             let start = Instant::now();
+            cluster.may_crash = runs_last_release;
             if *step == Step::Act(Action::Upgrade) {
+                runs_last_release = false;
                 programs.link(tested, "clusterd")?;
                 programs.link(tested, "clusterctl")?;
             }

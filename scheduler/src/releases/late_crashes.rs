@@ -1,11 +1,67 @@
-//! Marks a release whose new version begins to crash soon after its `monitor` period, and keeps crashing.
+//! Crashes of a new version soon after its `monitor` period. A framework may need longer than that to load its code.
+//!
+//! Such a crash fails a release that is still deploying. A release that has succeeded gets a mark while the crashes go on.
 
-use super::Event;
-use api::model::{CRASH_LOOP_MS, Release, ReleaseResult, Task, TaskState, Timestamp};
+use super::{Event, Fault};
+use crate::orchestrate::reason;
+use api::model::{
+    CRASH_LOOP_MS, Release, ReleaseResult, Service, Task, TaskState, Timestamp, UpdateState,
+};
 use api::state::State;
 
 /// Time after a release's success in which a crash loop is attributed to it.
 const WINDOW_MS: u64 = 3 * CRASH_LOOP_MS;
+
+/// Returns the crash of a service that has finished its update while the release still waits for others, or for the site.
+pub(super) fn fault(state: &State, release: &Release) -> Option<Fault> {
+    if release.result != ReleaseResult::Deploying {
+        return None;
+    }
+    let watch = &release.watch;
+    watch
+        .changed
+        .difference(&watch.broken_before)
+        .filter_map(|name| state.service_by_name(name))
+        .filter(|service| !is_excused(release, service))
+        .find_map(|service| {
+            let crash = crash_after_update(state, release, service)?;
+            Some(Fault::new(&service.spec.name, &reason(crash)))
+        })
+}
+
+/// Returns true if a service may fail by its settings, or if the release replaces another program that it may need, such as a database.
+fn is_excused(release: &Release, service: &Service) -> bool {
+    let spec = &service.spec;
+    if spec.job || spec.update.max_failure_permille > 0 {
+        return true;
+    }
+    let watch = &release.watch;
+    watch
+        .changed
+        .difference(&watch.built)
+        .filter_map(|name| release.service(name))
+        .any(|other| !other.job && other.template.container.image != spec.template.container.image)
+}
+
+/// Returns a task of this release that has crashed since its service's update was completed.
+fn crash_after_update<'a>(
+    state: &'a State,
+    release: &Release,
+    service: &Service,
+) -> Option<&'a Task> {
+    let update = service.update.as_ref()?;
+    let record = state.record::<Release>(&release.record_name())?;
+    if update.state != UpdateState::Completed || update.ended_at < record.meta.created_at {
+        return None;
+    }
+    let crash = state.tasks_of_service(service.id).find(|task| {
+        state.is_current(service, task)
+            && is_crash(task)
+            && task.meta.created_at >= update.started_at
+            && task.meta.updated_at >= update.ended_at
+    })?;
+    Some(crash)
+}
 
 /// Returns the event that sets or clears the mark. Adds the time at which that may be due to `times`.
 pub(super) fn event(
@@ -63,8 +119,12 @@ fn end_of_loop(
 }
 
 fn is_repeated_crash(task: &Task) -> bool {
-    task.restarts > 0
-        && task.has_exited()
+    task.restarts > 0 && is_crash(task)
+}
+
+/// Returns true if a task has failed soon after its start.
+fn is_crash(task: &Task) -> bool {
+    task.has_exited()
         && task.status.state == TaskState::Failed
         && task
             .status

@@ -1,7 +1,7 @@
 //! The services that a release is judged by, and the failures after which its stack returns.
 
 use super::progress::{self, STABLE_MS};
-use super::{Event, Fault, Judged, judge};
+use super::{Event, Fault, Judged, judge, late_crashes};
 use api::model::{
     FailureCause, Release, ReleaseResult, Service, ServiceSpec, ServiceStage, Timestamp,
 };
@@ -99,6 +99,13 @@ pub(super) fn is_settled(state: &State, release: &Release, services: &[Judged<'_
 
 /// Returns the event that starts the way back as soon as a changed service has failed. Its restarts would keep the site down.
 pub(super) fn way_back(state: &State, release: &Release, services: &[Judged<'_>]) -> Option<Event> {
+    if let Some(fault) = late_crashes::fault(state, release) {
+        return Some(Event::FailedWithWayBack {
+            cause: FailureCause::Crash,
+            fault,
+            to: target(state, release)?,
+        });
+    }
     let changed = services
         .iter()
         .filter(|judged| release.watch.changed.contains(&judged.spec.name));

@@ -158,6 +158,65 @@ fn a_crash_loop_counts_against_its_own_release_only() {
     });
 }
 
+/// Writes a stack whose `web` becomes healthy once the file `go{version}` exists. Its worker crashes once for each file `crash`.
+fn write_with_slow_web(node: Shell<'_>, version: u32, web_image: &str) -> Result<()> {
+    node.write(&format!(
+        "x-app: &app
+  <<: *idle
+  environment: {{V: {version}}}
+  volumes: ['/srv/outside:/outside']
+  deploy: {{update_config: {{monitor: 100ms}}}}
+services:
+  web:
+    <<: *app
+    image: '{web_image}'
+    healthcheck: {{test: 'test -e /outside/go{version}', interval: 1s, start_period: 5m}}
+  worker:
+    <<: *app
+    command: [sh, -c, 'until rm /outside/crash 2>/dev/null; do sleep 0.2; done; exit 7']"
+    ))
+}
+
+fn crash_worker_after_its_update(node: Shell<'_>) -> Result<()> {
+    node.ok("c deploy --detach s")?;
+    node.prints_soon("c service inspect --pretty s_worker", "completed")?;
+    node.ok("touch outside/crash")?;
+    node.prints_soon("c service ps s_worker", "exit code 7")
+}
+
+#[test]
+fn a_worker_that_crashes_while_the_site_still_starts_fails_the_release() {
+    in_lab(1, |[node]| {
+        node.ok("mkdir outside; touch outside/go1")?;
+        write_with_slow_web(node, 1, "busybox:1")?;
+        node.ok("c deploy s")?;
+
+        write_with_slow_web(node, 2, "busybox:1")?;
+        crash_worker_after_its_update(node)?;
+        node.prints_soon("c status", "back on release 1")?;
+        node.prints("c exec s_worker env", "V=1")?;
+        node.prints("c exec s_web env", "V=1")
+    });
+}
+
+#[test]
+fn a_worker_may_crash_while_another_program_is_replaced() {
+    in_lab(1, |[node]| {
+        node.ok("mkdir outside other; touch outside/go1")?;
+        node.ok(
+            "printf 'FROM busybox:1\\nENV A=1\\n' >other/Dockerfile; c build -q -t other:1 other",
+        )?;
+        write_with_slow_web(node, 1, "other:1")?;
+        node.ok("c deploy s")?;
+
+        write_with_slow_web(node, 2, "other:1")?;
+        crash_worker_after_its_update(node)?;
+        node.ok("touch outside/go2")?;
+        node.prints_soon("c stack history s | grep '^2 '", "succeeded")?;
+        node.prints("c exec s_worker env", "V=2")
+    });
+}
+
 fn with_migration(version: u32) -> String {
     format!(
         "services:

@@ -25,7 +25,7 @@ pub(super) fn fault(state: &State, release: &Release) -> Option<Fault> {
         .filter(|service| !is_excused(release, service))
         .find_map(|service| {
             let crash = crash_after_update(state, release, service)?;
-            Some(Fault::new(&service.spec.name, &reason(crash)))
+            Some(Fault::new(&service.spec.name, reason(crash)))
         })
 }
 

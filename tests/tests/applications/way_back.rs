@@ -1,7 +1,10 @@
 //! A failed release is undone as a whole, unless a service's data forbids that.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use cluster_tests::shell::{Shell, contains, in_lab};
+use cluster_tests::wait_for;
 
 const CURL: &str = "curl -s -m 5 --noproxy '*' -H 'Host: shop.test' http://127.0.0.1";
 
@@ -214,6 +217,38 @@ fn a_worker_may_crash_while_another_program_is_replaced() {
         node.ok("touch outside/go2")?;
         node.prints_soon("c stack history s | grep '^2 '", "succeeded")?;
         node.prints("c exec s_worker env", "V=2")
+    });
+}
+
+fn with_cache(version: u32, web_command: &str) -> String {
+    format!(
+        "services:
+  cache: {{<<: *idle, image: 'other:1', environment: {{V: {version}}}}}
+  web:
+    <<: *idle
+    command: [sh, -c, '{web_command}']
+    ports: ['8080:80']
+    deploy: {{update_config: {{monitor: 100ms}}}}"
+    )
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_site_that_keeps_crashing_slowly_returns_although_another_program_was_replaced() {
+    in_lab(1, |[node]| {
+        node.ok("mkdir other")?;
+        node.ok(
+            "printf 'FROM busybox:1\\nENV A=1\\n' >other/Dockerfile; c build -q -t other:1 other",
+        )?;
+        node.deploy(&with_cache(1, "httpd -f -p 80"))?;
+
+        node.write(&with_cache(2, "sleep 8; exit 3"))?;
+        node.ok("c deploy --detach s")?;
+        wait_for("the automatic rollback", Duration::from_mins(3), || {
+            let history = node.ok("c stack history s")?;
+            Ok(history.contains("back on release 1, and port 8080 accepted connections"))
+        })?;
+        node.prints("c exec s_cache env", "V=1")
     });
 }
 

@@ -8,7 +8,7 @@ use crate::saved_state::replace_file_blocking;
 use api::model::{CopyId, Retained, RetainedVolume, data_title};
 use api::proto;
 use prost::Message;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -70,6 +70,13 @@ impl Retention {
                 tracing::error!(%error, "can't store the list of volumes and images that services need");
             }
         }
+    }
+
+    /// Keeps images from prunes and garbage collections until a leader sends its list. A user who names one may remove it.
+    pub fn keep_images(&self, ids: BTreeSet<String>) {
+        let mut list = Retained::clone(&self.list());
+        list.removed_images.extend(ids);
+        self.set(list);
     }
 
     /// Stores the list unless the file is current.

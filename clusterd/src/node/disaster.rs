@@ -6,7 +6,9 @@ use agent::StateSnapshot;
 use anyhow::{Result, anyhow, bail};
 use api::model::{ContainerSpec, Repository, Timestamp};
 use api::proto::RestoreSource;
+use api::state::State;
 use manager::recovery::Restored;
+use std::collections::BTreeSet;
 use tonic::Status;
 
 /// A snapshot of the state, and the repository that has it.
@@ -37,6 +39,20 @@ async fn check_images(node: &Node, containers: &[ContainerSpec]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the ids of the images that the services and the releases of a restored state use.
+fn image_ids(restored: &Restored) -> BTreeSet<String> {
+    let state = State::from_tables(restored.fresh.tables.clone());
+    let released = state
+        .released_specs()
+        .chain(state.removed_specs())
+        .map(|spec| spec.template.container.clone());
+    released
+        .chain(restored.containers())
+        .filter_map(|container| container.pinned_image)
+        .map(|pinned| pinned.id)
+        .collect()
 }
 
 impl Source {
@@ -78,6 +94,9 @@ impl Source {
         say(steps, "restoring project files").await;
         self.snapshot.restore_files().await.map_err(plain)?;
         say(steps, "restoring images").await;
+        // The images arrive without names, and no leader lists them yet, so the garbage collection would remove them.
+        let retention = node.local.engine.volumes().retention();
+        retention.keep_images(image_ids(restored));
         let containers = restored.containers();
         let loaded = self
             .snapshot

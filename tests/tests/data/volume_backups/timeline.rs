@@ -98,8 +98,10 @@ fn each_time_has_its_code_also_after_the_loss_of_the_only_machine() {
             "echo '{keys}' >keys; c restore --keys-file keys --passphrase-file pass --from {}",
             server.location("shop")
         );
+        // The prunes stand for the garbage collection, which runs once a minute.
+        node.ok("(until [ -e restored ]; do c image prune -f; done) >pruned 2>&1 </dev/null &")?;
         contains(
-            &node.ok(&format!("{restore} --at {fixed}"))?,
+            &node.ok(&format!("{restore} --at {fixed}; touch restored"))?,
             &["stack s returns to release 1"],
         )?;
         check(node, "1 1 fixed hot.")?;

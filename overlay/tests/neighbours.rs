@@ -3,8 +3,8 @@
 use crate::{
     ingress::publish,
     lab::{
-        Cluster, Lab, OUTSIDE, TIMEOUT, eventually, get, inside, ip, machine_behind, node_addr,
-        path_of, run_in, tcp,
+        Cluster, Lab, OUTSIDE, RESYNC_INTERVAL, TIMEOUT, eventually, get, inside, ip,
+        machine_behind, node_addr, path_of, run_in, tcp,
     },
 };
 use overlay::{linux::Ns, plan::ingress_addr};
@@ -217,7 +217,7 @@ fn deleted_rules_and_routes_return_without_a_resync() {
     let _server = listen(&node.container(&local, "172.17.0.2", &[tcp(8082, 80)]), 80);
     node.run(async move {
         drop(tokio::spawn(async move {
-            local.keep_repaired(TIMEOUT * 3).await
+            local.keep_repaired(RESYNC_INTERVAL).await
         }))
     });
     let state = || {

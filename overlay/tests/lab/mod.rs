@@ -26,12 +26,16 @@ use tempfile::TempDir;
 
 type Job = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Time limit for any single step of a test.
+/// Time limit for a connection or an answer.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for a condition. In an emulated guest, a repair with several calls of `nft` can take over 10 seconds.
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time between periodic resyncs. It is longer than any test, so that a resync can't hide a missed change.
+pub const RESYNC_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Waits until `check` returns a value. Panics after [`TIMEOUT`].
+/// Waits until `check` returns a value. Panics after [`CONDITION_TIMEOUT`].
 pub fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + TIMEOUT;
+    let until = Instant::now() + CONDITION_TIMEOUT;
     loop {
         if let Some(value) = check() {
             return value;
@@ -214,6 +218,7 @@ impl Node {
     pub fn config(&self) -> Config {
         Config {
             resolv_conf: self.dir.path().join("resolv.conf"),
+            resync_every: RESYNC_INTERVAL,
             ..Config::new(self.dir.path().join("run"), self.addr)
         }
     }

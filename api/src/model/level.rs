@@ -24,8 +24,10 @@ pub const LEVEL_0_4: u32 = 6;
 pub const LEVEL_0_5: u32 = 7;
 /// Level of 0.6.0: the former names of nodes, and putting a folder back that a restore has set aside.
 pub const LEVEL_0_6: u32 = 8;
+/// Level of 0.7.0: the settings that make a Compose file behave as it does under Docker Compose.
+pub const LEVEL_0_7: u32 = 9;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_0_6;
+pub const LEVEL: u32 = LEVEL_0_7;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

@@ -56,8 +56,8 @@ pub use push::Pushed;
 pub use reference::Reference;
 pub use registry::{Auth, Mirror, PullOptions, login, search};
 pub use rootfs::{
-    TargetKind, User, create_dir_in, create_mount_target, mount_rootfs, mount_volatile_rootfs,
-    resolve_groups, resolve_user, unmount_rootfs,
+    TargetKind, User, create_dir_in, create_mount_target, create_mtab, mount_rootfs,
+    mount_volatile_rootfs, resolve_groups, resolve_user, unmount_rootfs,
 };
 pub use save::Archive;
 pub use store::{

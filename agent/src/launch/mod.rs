@@ -116,6 +116,8 @@ impl Launch {
             images::create_mount_target(&files.rootfs, marker, images::TargetKind::File, &|_| {
                 false
             });
+        // Programs that need it give their own error.
+        let _ = images::create_mtab(&files.rootfs);
         if let Some(pid) = shared.ipc {
             let memory = BindMount {
                 source: volumes.share_memory(&self.dir, pid)?,

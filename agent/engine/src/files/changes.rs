@@ -1,6 +1,6 @@
 //! Differences between a container and its image, read from the writable layer.
 
-use super::{MARKER, MOUNT_POINTS};
+use super::{ADDED_FILES, MOUNT_POINTS};
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
 use std::io;
@@ -41,7 +41,8 @@ pub(super) fn list(upper: &Path, layers: &[PathBuf]) -> io::Result<Vec<(PathBuf,
     // The node has created these, not the container.
     for own in MOUNT_POINTS
         .into_iter()
-        .chain(["/etc", MARKER])
+        .chain(ADDED_FILES)
+        .chain(["/etc"])
         .map(Path::new)
     {
         if !changes.keys().any(|path| path.parent() == Some(own)) {

@@ -25,8 +25,8 @@ pub(crate) const MOUNT_POINTS: [&str; 6] = [
     "/etc/resolv.conf",
 ];
 
-/// File by which programs detect that they run in a container. The node creates it.
-const MARKER: &str = "/.dockerenv";
+/// Files that the node creates: one by which programs detect that they run in a container, and a link to the list of mounts.
+const ADDED_FILES: [&str; 2] = ["/.dockerenv", "/etc/mtab"];
 
 impl Engine {
     /// Mounts a container's image, and opens its volumes. The caller holds the lock.
@@ -133,7 +133,7 @@ impl Engine {
             Ok(images.commit_without(
                 Some(images.get(&record.image_id)?.id),
                 upper.exists().then_some(&upper),
-                &[&MOUNT_POINTS[..], &[MARKER]].concat(),
+                &[&MOUNT_POINTS[..], &ADDED_FILES[..]].concat(),
                 config,
             )?)
         };

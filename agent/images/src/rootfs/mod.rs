@@ -5,5 +5,5 @@ mod mount_target;
 mod user;
 
 pub use mount::{mount_rootfs, mount_volatile_rootfs, unmount_rootfs};
-pub use mount_target::{TargetKind, create_dir_in, create_mount_target};
+pub use mount_target::{TargetKind, create_dir_in, create_mount_target, create_mtab};
 pub use user::{User, resolve_groups, resolve_user};

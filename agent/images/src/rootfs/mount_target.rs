@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat, readlinkat};
 use nix::sys::stat::{Mode, SFlag, fchmod, mkdirat};
-use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, unlinkat};
+use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, symlinkat, unlinkat};
 
 use crate::error::{Error, Result};
 use crate::root_dir::{file_type, open_dir_at, stat_at};
@@ -53,6 +53,20 @@ pub fn create_mount_target(
         (Errno::ENOTDIR, TargetKind::Dir) => Error::io("mount a folder on", &shown)(errno.into()),
         _ => Error::os("create", &shown)(errno),
     })
+}
+
+/// Creates the link `/etc/mtab`, at which older programs read the mounts, unless the image has that file, or its `/etc` is a link.
+pub fn create_mtab(rootfs: &Path) -> Result<()> {
+    let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
+    let root = open(rootfs, flags, Mode::empty()).map_err(Error::os("open", rootfs))?;
+    if matches!(stat_at(&root, b"etc"), Ok(None)) {
+        create_dir_in(rootfs, Path::new("/etc"))?;
+    }
+    let created = open_dir_at(&root, b"etc").and_then(|etc| symlinkat("/proc/mounts", etc, "mtab"));
+    match created {
+        Ok(()) | Err(Errno::EEXIST | Errno::ENOTDIR | Errno::ELOOP) => Ok(()),
+        Err(errno) => Err(Error::os("create", &rootfs.join("etc/mtab"))(errno)),
+    }
 }
 
 /// Walk along a path.
@@ -183,6 +197,24 @@ mod tests {
         create_mount_target(root, Path::new(path), TargetKind::File, &|at| {
             at == Path::new("/run")
         })
+    }
+
+    #[test]
+    fn mtab_is_created_only_in_the_containers_own_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("root");
+        let outside = dir.path().join("outside");
+        fs::create_dir(&root).unwrap();
+        fs::create_dir(&outside).unwrap();
+        std::os::unix::fs::symlink(&outside, root.join("etc")).unwrap();
+        create_mtab(&root).unwrap();
+        assert!(!outside.join("mtab").is_symlink());
+
+        fs::remove_file(root.join("etc")).unwrap();
+        fs::create_dir(root.join("etc")).unwrap();
+        create_mtab(&root).unwrap();
+        let target = fs::read_link(root.join("etc/mtab")).unwrap();
+        assert_eq!(target, Path::new("/proc/mounts"));
     }
 
     #[test]

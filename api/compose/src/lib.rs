@@ -192,7 +192,7 @@ fn read_all(input: &Input<'_>, builds: &mut Vec<Build>, report: &mut Report<'_>)
     let input = Input {
         files: Vec::new(),
         env_files: Vec::new(),
-        profiles,
+        profiles: profiles.names,
         env: &env,
         ..*input
     };
@@ -225,14 +225,20 @@ fn variables<'a>(loader: &mut Loader<'a, '_, '_>) -> Variables<'a> {
     variables
 }
 
-fn active_profiles(input: &Input<'_>, variables: &Variables<'_>) -> Vec<String> {
+fn active_profiles(input: &Input<'_>, variables: &Variables<'_>) -> profiles::Active {
     if !input.profiles.is_empty() {
-        return input.profiles.clone();
+        return profiles::Active {
+            names: input.profiles.clone(),
+            is_from_variable: false,
+        };
     }
     let listed = variables.get("COMPOSE_PROFILES").unwrap_or_default();
     let names = listed
         .split(',')
         .map(str::trim)
         .filter(|name| !name.is_empty());
-    names.map(Into::into).collect()
+    profiles::Active {
+        names: names.map(Into::into).collect(),
+        is_from_variable: true,
+    }
 }

@@ -4,8 +4,26 @@ use super::field::{Field, Report};
 use api::yaml::{Node, Value, join_path, shorten};
 use std::collections::BTreeMap;
 
+/// The active profiles.
+pub(super) struct Active {
+    pub names: Vec<String>,
+    /// They come from the variable `COMPOSE_PROFILES`, and not from `--profile`.
+    pub is_from_variable: bool,
+}
+
+impl Active {
+    /// Returns the advice that activates one more profile. The option would replace those of the variable, and so remove their services.
+    fn advice(&self, profile: &str) -> String {
+        if self.is_from_variable && !self.names.is_empty() {
+            format!("add {profile} to COMPOSE_PROFILES")
+        } else {
+            format!("add --profile {profile}")
+        }
+    }
+}
+
 /// Removes the services without an active profile, and the key `profiles` from the others.
-pub(super) fn select(root: &mut Node, active: &[String], report: &mut Report<'_>) {
+pub(super) fn select(root: &mut Node, active: &Active, report: &mut Report<'_>) {
     let services = root
         .entries_mut()
         .iter_mut()
@@ -16,7 +34,7 @@ pub(super) fn select(root: &mut Node, active: &[String], report: &mut Report<'_>
     let (at, Value::Map(services)) = (section.at, &mut section.node.value) else {
         return;
     };
-    // The profiles of each removed service.
+    // The advice that would activate each removed service.
     let mut removed: BTreeMap<String, String> = BTreeMap::new();
     services.retain_mut(|service| {
         let Some(entry) = service.node.take("profiles") else {
@@ -31,32 +49,20 @@ pub(super) fn select(root: &mut Node, active: &[String], report: &mut Report<'_>
         let Some(profiles) = names(report, &field) else {
             return true;
         };
-        let is_active = |name: &String| active.iter().any(|active| active == name || active == "*");
+        let is_active = |name: &String| {
+            active
+                .names
+                .iter()
+                .any(|active| active == name || active == "*")
+        };
         if profiles.is_empty() || profiles.iter().any(is_active) {
             return true;
         }
-        let (what, name) = match profiles.as_slice() {
-            [one] => ("its profile", one.clone()),
-            _ => ("none of its profiles", profiles.join(", ")),
-        };
-        let state = if profiles.len() == 1 {
-            "is not active"
-        } else {
-            "is active"
-        };
-        let text = format!(
-            "not deployed, because {what} ({name}) {state}; add --profile {}",
-            profiles[0]
-        );
-        report.warn(&field, text);
-        removed.insert(service.key.clone(), profiles[0].clone());
+        removed.insert(service.key.clone(), active.advice(&profiles[0]));
         false
     });
     if services.is_empty() && !removed.is_empty() {
-        let cure = removed
-            .values()
-            .next()
-            .map(|profile| format!("add --profile {profile}"));
+        let cure = removed.values().next().cloned();
         report.error(
             Some(at),
             "services",
@@ -100,14 +106,14 @@ fn check_dependencies(
         return;
     };
     let mut refuse = |at, name: &str| {
-        let Some(profile) = removed.get(name) else {
+        let Some(advice) = removed.get(name) else {
             return false;
         };
         let problem = format!(
             "the service {:?} is not deployed, because its profile is not active",
             shorten(name)
         );
-        let cure = Some(format!("add --profile {profile}"));
+        let cure = Some(advice.clone());
         report.error(Some(at), &format!("{path}.depends_on"), problem, cure);
         true
     };

@@ -307,14 +307,7 @@ fn services_without_an_active_profile_are_not_deployed() {
     };
     let (services, warnings) = names(&[]);
     assert_eq!(services, ["shop_web"]);
-    assert_eq!(
-        warnings,
-        [
-            "stack.yml:3: services.test.profiles: not deployed, because none of its profiles (test, ci) is active; add --profile test",
-            "stack.yml:4: services.debug.profiles: not deployed, because its profile (debug) is not active; add --profile debug \
-             (also in service trace)",
-        ]
-    );
+    assert!(warnings.is_empty(), "{warnings:?}");
     assert_eq!(
         names(&["debug"]).0,
         ["shop_debug", "shop_trace", "shop_web"]
@@ -331,6 +324,12 @@ fn services_without_an_active_profile_are_not_deployed() {
     assert_eq!(
         errors_of(&[("stack.yml", text)], &["stack.yml"]),
         ["stack.yml:1: services: no service has an active profile; add --profile x"]
+    );
+    // The option would replace the profiles of the variable.
+    let files = [("stack.yml", text), (".env", "COMPOSE_PROFILES=y")];
+    assert_eq!(
+        errors_of(&files, &["stack.yml"]),
+        ["stack.yml:1: services: no service has an active profile; add x to COMPOSE_PROFILES"]
     );
     let files = [("stack.yml", text), (".env", "COMPOSE_PROFILES=y, x")];
     assert!(Disk(&files).stack(&["stack.yml"], &[]).is_ok());

@@ -94,8 +94,8 @@ pub(super) fn read<'n>(
     let fields = field.fields(report, "a mapping with an image");
     let readable = fields.is_some();
     let mut fields = fields.unwrap_or_default();
-    // Values under `deploy` replace those of other keys.
-    fields.sort_by_key(|key| key.key == "deploy");
+    // Values under `deploy` replace those of other keys. A range of ports depends on the number of replicas.
+    fields.sort_by_key(|key| (key.key == "ports", key.key == "deploy"));
     for key in &fields {
         if SERVICE.is_unset(key) && key.key != "image" {
             continue;
@@ -126,7 +126,7 @@ pub(super) fn read<'n>(
             "logging" => container.logging = logging::read(report, key),
             "healthcheck" => container.healthcheck = healthcheck::read(report, key),
             "ports" => {
-                let ports = ports::read(report, key);
+                let ports = ports::read(report, key, spec.mode.replicas().unwrap_or(1));
                 (spec.ports, spec.ingress_ports, spec.port_access) =
                     (ports.host, ports.ingress, ports.access);
             }

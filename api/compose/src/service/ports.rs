@@ -21,15 +21,15 @@ pub(super) struct Ports {
 }
 
 /// Reads `ports:` and refuses a published port that is used for two target ports.
-pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Ports {
+pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>, replicas: u32) -> Ports {
     let mut ports = Ports::default();
     let (mut taken, mut access) = (BTreeMap::new(), BTreeMap::new());
     for item in field.items(report, "a list of ports").unwrap_or_default() {
         let mut allow = Vec::new();
         let read = if item.is_map() {
-            long(report, &item, &mut allow)
+            long(report, &item, replicas, &mut allow)
         } else {
-            short(report, &item)
+            short(report, &item, replicas)
         };
         let Some((read, is_ingress)) = read else {
             continue;
@@ -83,7 +83,7 @@ type Read = Option<(Vec<IngressPort>, bool)>;
 
 /// Returns the published ports of an item, or the reason why there are none. A port without a published one gets 0, for
 /// which the managers choose a port.
-fn publish(written: Mapping<'_>) -> Result<Vec<IngressPort>, &'static str> {
+fn publish(written: Mapping<'_>, replicas: u32) -> Result<Vec<IngressPort>, &'static str> {
     let Mapping {
         host,
         published,
@@ -105,8 +105,9 @@ fn publish(written: Mapping<'_>) -> Result<Vec<IngressPort>, &'static str> {
         return Ok(targets.map(|target| port((0, target))).collect());
     };
     if target.0 == target.1 {
-        // Docker takes a free port of the range, which is the first one on most nodes.
-        return Ok(vec![port((published.0, target.0))]);
+        // Docker gives each replica a free port of the range, and those are the first ones on most nodes.
+        let used = (published.0..=published.1).take(replicas.max(1) as usize);
+        return Ok(used.map(|published| port((published, target.0))).collect());
     }
     if published.1 - published.0 != target.1 - target.0 {
         return Err("the two ranges differ in length");
@@ -115,12 +116,12 @@ fn publish(written: Mapping<'_>) -> Result<Vec<IngressPort>, &'static str> {
 }
 
 /// Reads the short form: `8080:80`, `8000-8002:80-82/udp`.
-fn short(report: &mut Report<'_>, item: &Field<'_>) -> Read {
+fn short(report: &mut Report<'_>, item: &Field<'_>, replicas: u32) -> Read {
     let text = match &item.node.value {
         Value::Number(text, Some(_)) => text,
         _ => item.text(report, "a port such as \"8080:80\", or a mapping")?,
     };
-    match parse(text) {
+    match parse(text, replicas) {
         Ok(ports) => Some((ports, true)),
         Err((problem, cure)) => {
             report.refuse_with(item, problem, cure);
@@ -129,14 +130,15 @@ fn short(report: &mut Report<'_>, item: &Field<'_>) -> Read {
     }
 }
 
-fn parse(text: &str) -> Result<Vec<IngressPort>, (String, String)> {
+fn parse(text: &str, replicas: u32) -> Result<Vec<IngressPort>, (String, String)> {
     let shown = shorten(text);
     let usage = || "write PUBLISHED:TARGET, such as \"8080:80\" or \"53:53/udp\"".to_owned();
     let written = Mapping::parse(text).map_err(|error| match error {
         port::Error::Protocol(name) => unknown_protocol(&name),
         other => (other.to_string(), usage()),
     })?;
-    publish(written).map_err(|reason| (format!("{shown:?}: {reason}"), cure(written).to_owned()))
+    publish(written, replicas)
+        .map_err(|reason| (format!("{shown:?}: {reason}"), cure(written).to_owned()))
 }
 
 /// Returns the cure for an item that can't be published.
@@ -153,7 +155,7 @@ fn unknown_protocol(name: &str) -> (String, String) {
 }
 
 /// Reads the long form: `{target: 80, published: 8080, protocol: tcp, mode: host}`.
-fn long(report: &mut Report<'_>, item: &Field<'_>, allow: &mut Vec<String>) -> Read {
+fn long(report: &mut Report<'_>, item: &Field<'_>, replicas: u32, allow: &mut Vec<String>) -> Read {
     let (mut target, mut published, mut protocol) = (None, None, Some(Protocol::Tcp));
     let (mut host, mut ingress, mut is_valid) = ("", true, true);
     let mut has_target = false;
@@ -232,7 +234,8 @@ fn long(report: &mut Report<'_>, item: &Field<'_>, allow: &mut Vec<String>) -> R
         );
         return None;
     }
-    match publish(written) {
+    // In mode `host`, each task takes all of the service's ports.
+    match publish(written, if ingress { replicas } else { 1 }) {
         Ok(ports) => Some((ports, ingress)),
         Err(reason) => {
             report.refuse_with(item, reason, cure(written));
@@ -273,7 +276,7 @@ mod tests {
                 addr: None,
             };
             assert_eq!(
-                parse(text),
+                parse(text, 1),
                 Ok(want.into_iter().map(port).collect()),
                 "{text}"
             );
@@ -281,8 +284,16 @@ mod tests {
     }
 
     #[test]
+    fn a_range_for_one_target_has_a_port_for_each_replica() {
+        for (replicas, expected) in [(0, 8000..=8000), (2, 8000..=8001), (9, 8000..=8002)] {
+            let ports = parse("8000-8002:80", replicas).unwrap();
+            assert!(ports.iter().map(|port| port.published).eq(expected));
+        }
+    }
+
+    #[test]
     fn an_address_limits_a_port_to_it() {
-        let ports = parse("127.0.0.1:8080:80").unwrap();
+        let ports = parse("127.0.0.1:8080:80", 1).unwrap();
         assert_eq!(ports[0].addr, Some(Ipv4Addr::LOCALHOST));
     }
 
@@ -326,7 +337,7 @@ mod tests {
                 "the protocol \"dccp\" is not supported; use tcp, udp or sctp",
             ),
         ] {
-            let (problem, cure) = parse(text).expect_err(text);
+            let (problem, cure) = parse(text, 1).expect_err(text);
             assert_eq!(format!("{problem}; {cure}"), want);
         }
     }
@@ -334,7 +345,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_read_or_refused(text in "[0-9:/udptc.-]{0,20}") {
-            let _ = parse(&text);
+            let _ = parse(&text, 1);
         }
     }
 }

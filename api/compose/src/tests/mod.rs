@@ -21,6 +21,7 @@ mod routes;
 mod samples;
 mod schedules;
 mod standby;
+mod surprises;
 mod values;
 
 use super::*;

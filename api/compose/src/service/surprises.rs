@@ -1,0 +1,113 @@
+//! Warns about settings that are valid, and have another effect here than under Docker Compose.
+
+use super::Scope;
+use crate::field::{Field, Report};
+use api::model::{NetworkMode, ServiceSpec};
+use api::yaml::shorten;
+use ipnet::Ipv4Net;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+/// Address of the machine on Docker's default bridge.
+const DOCKER_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
+/// Subnet of Docker's default bridge, and that of the first network of a Compose project.
+const DOCKER_SUBNETS: [Ipv4Net; 2] = [
+    Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16),
+    Ipv4Net::new_assert(Ipv4Addr::new(172, 18, 0, 0), 16),
+];
+/// The default pool of the cluster's networks.
+const OWN_POOL: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8);
+
+/// Reports the warnings of a service. `networks` has the full names of its networks as keys.
+pub(super) fn warn(
+    scope: &Scope<'_, '_>,
+    keys: &[Field<'_>],
+    spec: &ServiceSpec,
+    networks: &BTreeMap<String, Vec<String>>,
+    report: &mut Report<'_>,
+) {
+    if spec.template.network_mode == NetworkMode::Host {
+        return;
+    }
+    let own = &scope.networks.own;
+    let is_internal = !networks.is_empty()
+        && networks
+            .keys()
+            .all(|name| own.get(name).is_some_and(|network| network.internal));
+    let subnets: Vec<Ipv4Net> = networks
+        .keys()
+        .filter_map(|name| own.get(name)?.subnet)
+        .collect();
+    let container = &spec.template.container;
+    for key in keys {
+        let warnings = match key.key {
+            "ports" if is_internal => open_ports(spec),
+            "environment" => container
+                .env
+                .iter()
+                .filter_map(|entry| entry.split_once('='))
+                .filter_map(|(name, value)| docker_address(&shorten(name), value, &subnets))
+                .collect(),
+            "command" => container
+                .command
+                .iter()
+                .flatten()
+                .filter_map(|argument| docker_address("an argument", argument, &subnets))
+                .collect(),
+            _ => continue,
+        };
+        for text in warnings {
+            report.warn(key, text);
+        }
+    }
+}
+
+/// Returns a warning for each port that admits everyone. Docker publishes no port of a container with only internal networks.
+fn open_ports(spec: &ServiceSpec) -> Vec<String> {
+    spec.published()
+        .filter(|(port, allow)| allow.is_none() && !port.addr.is_some_and(|addr| addr.is_loopback()))
+        .map(|(port, _)| {
+            format!(
+                "port {}/{} is published to everyone, although all networks of the service are internal and Docker would keep it \
+                 closed; remove the port, or limit it with x-allow",
+                port.target,
+                port.protocol.as_str()
+            )
+        })
+        .collect()
+}
+
+/// Returns a warning if a value has an address that only Docker's networks have. `subnets` are those that the file sets for the
+/// service's networks.
+fn docker_address(name: &str, value: &str, subnets: &[Ipv4Net]) -> Option<String> {
+    let words: Vec<&str> = value
+        .split(|c: char| !c.is_ascii_digit() && c != '.' && c != '/')
+        .map(|word| word.trim_start_matches('/'))
+        .collect();
+    let is_gateway = |word: &&str| word.split('/').next() == Some("172.17.0.1");
+    let listed: Vec<Ipv4Net> = words.iter().filter_map(|word| word.parse().ok()).collect();
+    let has_containers = listed
+        .iter()
+        .any(|net| net.contains(&OWN_POOL) || subnets.iter().any(|subnet| net.contains(subnet)));
+    if has_containers
+        || subnets
+            .iter()
+            .any(|subnet| subnet.contains(&DOCKER_GATEWAY))
+    {
+        return None;
+    }
+    let of_docker = listed
+        .iter()
+        .find(|net| DOCKER_SUBNETS.iter().any(|subnet| net.contains(subnet)));
+    if let Some(net) = of_docker {
+        return Some(format!(
+            "{name} has {net}, the addresses of Docker's containers, but containers have addresses in {OWN_POOL} here; add that subnet"
+        ));
+    }
+    words.iter().any(is_gateway).then(|| {
+        format!(
+            "{name} has {DOCKER_GATEWAY}, the machine's address under Docker, which it doesn't have here; use host.docker.internal, \
+             with extra_hosts: [\"host.docker.internal:host-gateway\"]"
+        )
+    })
+}

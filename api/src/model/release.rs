@@ -43,6 +43,8 @@ pub struct Release {
     pub is_final: bool,
     /// Commit that the stack's source has deployed; empty for a user's deploy.
     pub commit: String,
+    /// Folder of the Compose files on the machine of the user who has deployed it. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub folder: String,
     /// Services that it removes once it has worked. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     pub leaving: Vec<Leaving>,
     /// Its restore point, or the one that a rollback with data restores. Needs [`LEVEL_0_4`](super::LEVEL_0_4).

@@ -7,6 +7,7 @@ mod checkout;
 pub mod files;
 pub mod notices;
 mod only;
+mod other_project;
 mod outcome;
 mod overrides;
 pub mod plan;
@@ -158,6 +159,8 @@ async fn deploy(
     let files::Stack {
         name,
         own_name,
+        folder,
+        is_name_guessed,
         read,
         mut builds,
         files,
@@ -204,6 +207,14 @@ async fn deploy(
         false => Notices::of_stack(client, &name).await,
     };
     spec.only = only::services(&spec, &args.only)?;
+    // The folder of a checkout doesn't last.
+    let folder = match checkout {
+        Some(_) => String::new(),
+        None => folder.display().to_string(),
+    };
+    if is_name_guessed {
+        other_project::check(client, &spec, &folder, args.plan).await?;
+    }
     for warning in &warnings {
         if let Some(checkout) = checkout {
             checkout.refuse(warning)?;
@@ -280,6 +291,7 @@ async fn deploy(
         level: api::model::LEVEL,
         pull,
         message: args.message.unwrap_or_default(),
+        folder,
         notices: notices.digests(&project.notes),
         source_run: checkout.map_or(0, Checkout::run),
         source_inputs: checkout.map(Checkout::inputs).unwrap_or_default(),

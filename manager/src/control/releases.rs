@@ -107,6 +107,10 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         );
         notes.extend(aftermath::warnings(release));
     }
+    let mut folder = String::new();
+    if !control.is_limited() {
+        folder.clone_from(&release.folder);
+    }
     let is_current = state
         .applied_releases(&release.stack)
         .next()
@@ -141,6 +145,7 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         reason_marks: reason.wire_marks(),
         images: images.collect(),
         commit: release.commit.clone(),
+        folder,
         phase: proto::ReleasePhase::from(release.phase).into(),
         cause: proto::FailureCause::from(release.cause).into(),
         culprit: release.culprit.clone(),

@@ -150,6 +150,7 @@ async fn apply(
         let pinned = images.pinned(state);
         let mut author = deploy::Author {
             commit: String::new(),
+            folder: request.folder.clone(),
             user: actor::text(state, &principal).unwrap_or_default(),
             message: request.message.clone(),
             notices: request.notices.clone(),

@@ -46,6 +46,10 @@ pub struct Stack {
     pub name: String,
     /// Name that the stack would have without one in the command.
     pub own_name: Option<String>,
+    /// Folder of the first file.
+    pub folder: PathBuf,
+    /// The stack is called after its folder, because neither the command nor the files name it.
+    pub is_name_guessed: bool,
     /// The files, as the user named them.
     pub files: Vec<PathBuf>,
     /// The command has found the files itself.
@@ -118,6 +122,7 @@ impl FileArgs {
                 .collect()
         });
         let is_chosen = name.is_none() && fallback.is_none();
+        let is_name_guessed = is_chosen && compose::stack_name(&input).is_none();
         let own_name = own_name(&input);
         let named = name.or(own_name.clone()).or(fallback.map(Into::into));
         let Some(name) = named else {
@@ -155,6 +160,8 @@ impl FileArgs {
         Ok(Stack {
             name,
             own_name,
+            folder: folder.canonicalize().unwrap_or(folder),
+            is_name_guessed,
             files: paths,
             has_default_files,
             override_warning,

@@ -4,8 +4,8 @@ use super::{Plan, watch};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::site::Measurement;
 use api::model::{
-    LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, Leaving, Message, RELEASES_KEPT, Release, ReleaseData,
-    ReleaseResult, Route, Service, ServiceSpec, Timestamp, UpdateOrder, notice_digest,
+    LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7, Leaving, Message, RELEASES_KEPT, Release,
+    ReleaseData, ReleaseResult, Route, Service, ServiceSpec, Timestamp, UpdateOrder, notice_digest,
     release_text,
 };
 use api::state::{Op, State};
@@ -27,6 +27,8 @@ pub struct Author {
     pub notices: Vec<u64>,
     /// Commit of the stack's source; empty for a user.
     pub commit: String,
+    /// Folder of the Compose files on the user's machine; empty if there is none.
+    pub folder: String,
     /// Answers of the stack just before the request. Without them, the release sends no probes.
     pub site: Option<Measurement>,
 }
@@ -98,6 +100,9 @@ impl Plan {
             if let Some(measured) = &author.site {
                 watch::add_site(before, &mut release, measured);
             }
+        }
+        if before.level() >= LEVEL_0_7 {
+            release.folder = release_text(&author.folder).to_string();
         }
         self.reply.release = Some(release.number);
         if self.may_prepare

@@ -135,6 +135,7 @@ pub fn rollback(
         user: author.user.clone(),
         message: author.message.clone(),
         commit: String::new(),
+        folder: String::new(),
         site: author.site.clone(),
         notices: (state.releases(request.stack).take(1))
             .flat_map(|last| last.content.notices.iter().copied())

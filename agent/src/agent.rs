@@ -118,7 +118,7 @@ impl Agent {
     }
 
     async fn recover(config: Config) -> Result<Self, StorageError> {
-        let own_dir = config.state_dir.join("agent");
+        let own_dir = config.state_dir.join(crate::saved_state::FOLDER);
         let saved_state = SavedState::open(own_dir.clone())?;
         let saved_assignments = saved_state.load_assignments()?;
         let statuses = Arc::new(StatusOutbox::default());

@@ -11,6 +11,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// Name of the agent's folder below the state folder.
+pub(crate) const FOLDER: &str = "agent";
 /// Format version of the file `assignments`, stored in its first byte.
 const FORMAT: u8 = 1;
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use api::message;
 use std::os::unix::net::UnixStream;
 
-/// Stops all containers.
+/// Stops all containers, each task before those of the services that it depends on.
 ///
 /// # Errors
 /// If the daemon runs, which would start them again, or if a container can't be stopped.
@@ -21,7 +21,11 @@ pub async fn run(cli: &Cli) -> Result<()> {
         return Ok(());
     }
     let runtime = runtime::Runtime::new(runtime::RuntimeConfig::new(containers, shim()))?;
-    let errors = runtime.stop_all().await?;
+    let clients = agent::shutdown_order(&cli.state_dir).unwrap_or_else(|error| {
+        eprintln!("warning: {error}; all containers stop at the same time");
+        Default::default()
+    });
+    let errors = runtime.stop_all(&clients).await?;
     // Containers resolve names until they have ended.
     overlay::companion::dismiss::<overlay::NetworkService>(&cli.run_dir);
     overlay::dismiss_proxy(&cli.run_dir);

@@ -19,6 +19,7 @@ use std::io;
 use std::os::fd::{OwnedFd, RawFd};
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
+use tokio::sync::watch;
 
 /// Maximum wait for killed processes to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -259,24 +260,43 @@ impl Runtime {
         }
     }
 
-    /// Stops and removes all containers at the same time, each with its own signal and grace period, and returns the errors.
+    /// Stops and removes all containers, each with its own signal and grace period, and returns the errors. A container stops
+    /// once those have ended that `clients` lists for it; that must not form a circle.
+    ///
     /// For the shutdown of the machine, while no daemon runs. The next one finds no container, as after a reboot, and doesn't
     /// take their end for success.
     ///
     /// # Errors
     /// When the run directory can't be read.
-    pub async fn stop_all(&self) -> Result<Vec<Error>> {
+    pub async fn stop_all(&self, clients: &BTreeMap<String, Vec<String>>) -> Result<Vec<Error>> {
+        let mut running = self.list().await?;
+        running.retain(|container| container.pid.is_some());
+        // Each stop holds its sender until it ends, also with an error.
+        let ends: BTreeMap<String, watch::Sender<()>> = running
+            .into_iter()
+            .map(|container| (container.id, watch::Sender::new(())))
+            .collect();
         let mut stops = tokio::task::JoinSet::new();
-        for container in self.list().await? {
-            let grace = self.stop_grace(&container.id)?;
-            if container.pid.is_some() {
-                let runtime = self.clone();
-                stops.spawn(async move {
-                    runtime.stop(&container.id, None, grace).await?;
-                    runtime.delete(&container.id).await
-                });
-            }
+        for (id, end) in &ends {
+            let grace = self.stop_grace(id)?;
+            let own_clients = clients.get(id).into_iter().flatten();
+            let client_ends: Vec<watch::Receiver<()>> = own_clients
+                .filter_map(|client| ends.get(client))
+                .map(watch::Sender::subscribe)
+                .collect();
+            let runtime = self.clone();
+            let id = id.clone();
+            let end = end.clone();
+            stops.spawn(async move {
+                for mut client_end in client_ends {
+                    let _ = client_end.changed().await;
+                }
+                runtime.stop(&id, None, grace).await?;
+                drop(end);
+                runtime.delete(&id).await
+            });
         }
+        drop(ends);
         let stopped = stops.join_all().await;
         Ok(stopped.into_iter().filter_map(Result::err).collect())
     }

@@ -16,6 +16,7 @@ mod rollout;
 mod runs;
 mod scheduled;
 mod slot;
+mod stop_order;
 mod successor;
 mod teardown;
 mod update;

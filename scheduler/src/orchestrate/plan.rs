@@ -1,6 +1,7 @@
 //! The result of orchestrating one service: changes of its tasks, and requests for new ones.
 
 use super::revision::Fallback;
+use super::stop_order;
 use super::update::RollingUpdate;
 use crate::view::{ServiceTasks, TaskView, is_live};
 use api::model::{Dependency, Task, TaskId, TaskState, Timestamp};
@@ -107,13 +108,17 @@ impl<'v, 'a> Plan<'v, 'a> {
         }
     }
 
-    /// Returns the change that ends a task with the given desired state. None if that was asked of the task before.
+    /// Returns the change that ends a task with the given desired state. None if that was asked of the task before, or if its
+    /// clients have to stop first.
     pub(super) fn end(&mut self, view: &TaskView<'_>, desired: TaskState) -> Option<Op> {
         let task = view.task;
         if task.desired >= desired {
             return None;
         }
         if is_live(task) {
+            if stop_order::awaits_client(self.state, self.service.service, task) {
+                return None;
+            }
             self.vacated.extend(view.node);
         }
         let is_removable = task.node.is_none()

@@ -29,6 +29,7 @@ mod revisions;
 mod scaling;
 mod schedules;
 mod standbys;
+mod stop_order;
 mod successors;
 mod teardown;
 mod updates;

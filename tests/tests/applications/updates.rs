@@ -236,10 +236,15 @@ services:
     command: sh -c 'trap "sleep 0.3; echo done >/data/end; exit" INT; sleep 86391 & wait'
     stop_signal: SIGINT
     volumes: [data:/data]
+    depends_on: [database]
   stubborn:
     image: busybox:1
     command: sh -c 'trap "" TERM; while :; do sleep 86391; done'
     stop_grace_period: 1s
+  database:
+    image: busybox:1
+    command: sh -c 'trap "cp /data/end /data/seen; exit" TERM; sleep 86391 & wait'
+    volumes: [data:/data]
 volumes: {data: {}}
 "#;
     deploy(&node, file, "")?;
@@ -251,7 +256,12 @@ volumes: {data: {}}
     );
     node.stop()?;
     node.run_ok(["clusterd", "stop-containers"])?;
-    node.run_ok(["sh", "-c", "grep -rq done /var/lib/clusterd/volumes"])?;
+    // The database has outlasted its client.
+    node.run_ok([
+        "grep",
+        "done",
+        "/var/lib/clusterd/volumes/s_data/_data/seen",
+    ])?;
     let left = node.run(["sh", "-c", "pgrep -f '[s]leep 86391'"])?;
     ensure!(left.stdout.is_empty(), "{}", left.stdout);
     node.start()?;

@@ -67,6 +67,11 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
+        depends_on: spec
+            .iter()
+            .flat_map(|spec| &spec.depends_on)
+            .map(|dependency| dependency.service.clone())
+            .collect(),
         is_on_trial,
         earlier_images: earlier_images.iter().map(Into::into).collect(),
         awaited_routes,

@@ -6,10 +6,7 @@
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use crate::volumes::SlotRef;
 use api::message;
-use api::model::{
-    Command, FailureAction, Message, Reason, RestartCondition, Service, TaskId, TaskState,
-    UpdatePolicy,
-};
+use api::model::{Command, FailureAction, Message, Reason, Service, TaskId, UpdatePolicy};
 use api::state::State;
 use api::text::{few, plural};
 
@@ -47,11 +44,8 @@ impl<'v, 'a> Down<'v, 'a> {
         let works =
             |it: &TaskView<'_>| state.is_ready(it.task) && it.condition != Some(Condition::Evicted);
         let has_completed = |slot: &Slot<'_, '_>| {
-            service.spec.template.restart.condition != RestartCondition::Any
-                && slot
-                    .tasks
-                    .first()
-                    .is_some_and(|it| it.task.status.state == TaskState::Complete)
+            let newest = slot.tasks.first();
+            newest.is_some_and(|newest| service.spec.is_done_by(newest.task))
         };
         let slots = tasks
             .used_slots()

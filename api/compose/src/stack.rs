@@ -124,6 +124,16 @@ fn end_awaited_services(spec: &mut StackSpec, unset: &BTreeSet<String>) {
     }
 }
 
+/// Lets the services without a restart setting, which are in `unset`, end with 0 during their release. A service with a route or
+/// a published port is a server, so such an end remains a failure.
+fn let_helpers_finish(spec: &mut StackSpec, unset: &BTreeSet<String>) {
+    for (name, service) in &mut spec.services {
+        let service = &mut service.spec;
+        let is_server = !service.routes.is_empty() || service.published().next().is_some();
+        service.may_finish = unset.contains(name) && !service.job && !is_server;
+    }
+}
+
 fn read_services<'n>(
     scope: &Scope<'_, 'n>,
     section: &Field<'n>,
@@ -197,6 +207,7 @@ fn read_services<'n>(
         }
     }
     end_awaited_services(spec, &without_restart);
+    let_helpers_finish(spec, &without_restart);
     if uses_default && !scope.networks.has("default") {
         let name = scope.networks.full_name("default", scope.input.stack);
         if scope.networks.is_taken(&name) {

@@ -159,6 +159,7 @@ impl ServiceSpec {
             rollback: _,
             job: _,
             gives_up: _,
+            may_finish: _,
             addresses: _,
             platforms: _,
             docker_form: _,

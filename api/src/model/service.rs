@@ -2,8 +2,8 @@
 
 use super::{
     ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, NetworkId,
-    PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy,
-    UpdateState, UpdateStatus, VariableMarks,
+    PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, Task, TaskAddress, TaskState,
+    UpdatePolicy, UpdateState, UpdateStatus, VariableMarks,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -151,6 +151,15 @@ impl TaskTemplate {
 }
 
 impl ServiceSpec {
+    /// Returns true if a task has exited with 0, and has thereby done the work of its slot. It is no failure, and gets no successor.
+    #[must_use]
+    pub fn is_done_by(&self, task: &Task) -> bool {
+        let may_end = self.job
+            || self.template.restart.condition != RestartCondition::Any
+            || (self.may_finish && task.status.has_finished);
+        may_end && task.status.state == TaskState::Complete
+    }
+
     /// Returns the secrets and configs of the tasks and of the routes.
     pub fn payload_ids(&self) -> impl Iterator<Item = PayloadId> {
         let of_routes = self.routes.iter().flat_map(Route::secrets);
@@ -206,6 +215,10 @@ pub struct ServiceSpec {
     /// restart setting. Not a part of the template, so that it repeats no job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gives_up: bool,
+    /// Lets a task that exits with 0 during its release stay ended, like a helper under Docker Compose. Set for a service
+    /// that has no restart setting, route or published port. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_finish: bool,
     /// Times at which the job runs; absent for a job that runs once for each configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<JobSchedule>,

@@ -169,6 +169,9 @@ pub struct TaskStatus {
     /// Warnings about the files of a running task, such as those that a volume hides.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub file_warnings: Vec<String>,
+    /// The task has done the work of a service with [`may_finish`](super::ServiceSpec::may_finish). The managers set this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_finished: bool,
 }
 
 impl TaskStatus {

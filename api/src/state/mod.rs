@@ -12,6 +12,7 @@
 mod apply;
 mod error;
 mod event;
+mod helpers;
 mod index;
 mod lease;
 mod query;

@@ -2,8 +2,8 @@
 
 use super::State;
 use crate::model::{
-    DependencyCondition, Leaving, Mount, MountSource, Release, ReleaseResult, RestartCondition,
-    Service, ServiceId, ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
+    DependencyCondition, Leaving, Mount, MountSource, Release, ReleaseResult, Service, ServiceId,
+    ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
 };
 use std::sync::Arc;
 
@@ -135,7 +135,7 @@ impl State {
                     || now.since_ms(task.meta.updated_at) >= monitor_ms
             }
             _ if task.status.state == TaskState::Complete && task.has_exited() => {
-                spec.template.restart.condition != RestartCondition::Any
+                spec.is_done_by(task)
             }
             ready_ms => ready_ms.is_some_and(|ms| ms >= monitor_ms),
         };

@@ -424,6 +424,7 @@ impl Plan {
 
     /// Leaves out the optional settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
+        spec.may_finish &= self.state.level() >= api::model::LEVEL_0_7;
         if self.state.level() < api::model::LEVEL_0_3 {
             (spec.variables.0, spec.gives_up) = (None, false);
         }
@@ -505,6 +506,10 @@ impl Plan {
         self.spare_old_nodes(there, &mut spec);
         // The number of forced restarts isn't part of a file.
         spec.template.force = spec.template.force.max(there.spec.template.force);
+        // The setting only concerns the tasks of a release, so it alone is no reason to update a service that works.
+        if spec.template == there.spec.template && self.state.has_worked(there, self.at) {
+            spec.may_finish &= there.spec.may_finish;
+        }
         // A task that waits for the port of a route doesn't learn of its correction.
         let corrects_route =
             there.proven.is_some() && spec.routes_beyond(&there.spec).next().is_some();

@@ -113,7 +113,7 @@ pub(super) fn decide(spec: &ServiceSpec, ends: &[TaskEnd<'_>], now: Timestamp) -
     let is_allowed = match policy.condition {
         RestartCondition::None => false,
         RestartCondition::OnFailure => failed,
-        RestartCondition::Any => failed || !spec.job,
+        RestartCondition::Any => !spec.is_done_by(last.task),
     };
     // The window ends with the last end, not now: exhausted attempts stay exhausted.
     let attempts = || {

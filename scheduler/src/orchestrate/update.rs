@@ -337,7 +337,6 @@ fn last_failure<'v, 'a>(
     started_at: Timestamp,
 ) -> Option<&'v TaskView<'a>> {
     let policy = policy(service);
-    let runs_forever = service.spec.template.restart.condition == RestartCondition::Any;
     let new = |t: &&TaskView<'_>| t.is_current && t.task.meta.created_at >= started_at;
     let is_early = |t: &TaskView<'_>| {
         let ready_ms = t.task.status.ready_ms;
@@ -352,7 +351,7 @@ fn last_failure<'v, 'a>(
     let has_failed = |t: &&TaskView<'_>| match t.task.status.state {
         _ if t.task.status.interrupted => false,
         TaskState::Failed => is_early(t),
-        TaskState::Complete => runs_forever && is_early(t),
+        TaskState::Complete => !service.spec.is_done_by(t.task) && is_early(t),
         TaskState::Rejected => is_repeated(t),
         _ => false,
     };

@@ -7,6 +7,7 @@ mod causes;
 mod compose_files;
 mod examples;
 mod handover;
+mod helpers;
 mod members;
 mod one_off;
 mod outage;

@@ -94,3 +94,17 @@ fn a_dependency_that_is_not_required_may_be_missing() {
     assert_eq!(on.len(), 1);
     assert_eq!(on[0].service, "shop_db");
 }
+
+#[test]
+fn only_a_service_without_a_restart_setting_and_without_clients_may_finish() {
+    for (lines, may_finish) in [
+        ("", true),
+        ("restart: always", false),
+        ("deploy: {restart_policy: {delay: 1s}}", false),
+        ("ports: ['8080:80']", false),
+        ("x-routes: ['http://shop.test -> 80']", false),
+    ] {
+        let (service, _) = super::taken(&super::web(lines));
+        assert_eq!(service.spec.may_finish, may_finish, "{lines}");
+    }
+}

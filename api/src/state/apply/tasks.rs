@@ -129,10 +129,11 @@ impl Run<'_> {
         {
             return;
         }
-        let task = Task {
+        let mut task = Task {
             status,
             ..(*old).clone()
         };
+        task.status.has_finished = self.state.has_finished(&task);
         self.note_writes(&task);
         self.set_task(task);
     }

@@ -158,7 +158,7 @@ impl Closer<'_> {
         // All fields are named, so that a new one doesn't compile without a decision.
         #[rustfmt::skip]
         let ServiceSpec {
-            name, mode, endpoint_mode, mut template, registry_auth, mut depends_on, update, rollback, job, gives_up, max_concurrent,
+            name, mode, endpoint_mode, mut template, registry_auth, mut depends_on, update, rollback, job, gives_up, may_finish, max_concurrent,
             platforms, variables,
             stack: _, labels: _, ports: _, ingress_ports: _, port_access: _, routes: _, schedule: _, addresses: _, docker_form: _,
         } = old.spec.clone();
@@ -182,7 +182,7 @@ impl Closer<'_> {
         #[rustfmt::skip]
         let spec = ServiceSpec {
             name: self.own(&name), stack: Some(self.name.into()),
-            mode, endpoint_mode, template, registry_auth, depends_on, update, rollback, job, gives_up, max_concurrent, platforms, variables,
+            mode, endpoint_mode, template, registry_auth, depends_on, update, rollback, job, gives_up, may_finish, max_concurrent, platforms, variables,
             ..ServiceSpec::default()
         };
         StackService {

@@ -254,9 +254,9 @@ fn service(state: &State, spec: &ServiceSpec) -> Settings {
         );
         settings.insert((key, String::new()), access.allow.join(", "));
     }
-    // It follows from other settings.
-
+    // These follow from other settings.
     spec.gives_up = false;
+    spec.may_finish = false;
     if let Some(image) = spec.template.container.pinned_image.take() {
         settings.insert(("image.id".into(), String::new()), image.id);
     }

@@ -138,10 +138,7 @@ impl Agent {
             saved_state: saved_state.clone(),
             instants: Instants::new(config.runtime.clone(), volumes.clone()),
             runtime: config.runtime,
-            project_files: ProjectFiles::new(
-                config.state_dir.join(crate::project_files::FOLDER),
-                config.images.clone(),
-            ),
+            project_files: ProjectFiles::new(&config.state_dir, config.images.clone()),
             slots_dir: SlotDir::parent(&config.state_dir),
             images: config.images,
             overlay: config.overlay,

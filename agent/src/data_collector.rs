@@ -46,7 +46,9 @@ pub(crate) async fn collect(node: &NodeContext) -> Result<(), Status> {
             .into_inner(),
     };
     let volumes = node.volumes.clone();
+    let data_files = node.project_files.data_files.clone();
     blocking(move || {
+        data_files.collect_garbage();
         let emptied = Vec::from_iter(slots.iter().filter(|dir| set_aside(&volumes, dir, &needed)).cloned());
         for dir in unneeded(slots.clone(), files, &needed).chain(emptied) {
             let kept = if slots.contains(&dir) { SlotDir::move_to_bin(&dir, &volumes) } else { Ok(()) };

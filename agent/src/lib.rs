@@ -24,6 +24,7 @@ mod attach_requests;
 mod cdi;
 mod container;
 mod data_collector;
+mod data_files;
 mod data_path;
 mod data_service;
 pub mod decisions;

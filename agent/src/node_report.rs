@@ -1,5 +1,6 @@
 //! Volumes, devices, free disk space and network of this node, which the managers receive with its description.
 
+use crate::data_files::DataFiles;
 use crate::data_path::Findings;
 use crate::disk_usage::DiskMeter;
 use crate::former_names::NameHistory;
@@ -42,6 +43,7 @@ pub struct NodeReport {
     volumes: Vec<String>,
     bin: Vec<String>,
     aside_folders: Vec<String>,
+    data_files: BTreeMap<String, String>,
     identities: BTreeMap<String, VolumeReport>,
     standbys: BTreeMap<String, StandbyReport>,
     removed: Vec<CopyId>,
@@ -121,6 +123,7 @@ impl NodeReport {
             // Read after the names, so that no removed volume is missing in both.
             removed: volumes.retention().removed(),
             aside_folders: aside_folders(&paths),
+            data_files: DataFiles::new(state_dir).places(),
             paths,
             volumes: names,
             bin: volumes.in_bin(),
@@ -151,6 +154,7 @@ impl NodeReport {
     pub fn add_to(&self, description: &mut NodeDescription) {
         description.volumes.clone_from(&self.volumes);
         description.aside_folders.clone_from(&self.aside_folders);
+        description.data_files.clone_from(&self.data_files);
         description.bin.clone_from(&self.bin);
         description.volume_reports = self
             .identities
@@ -295,7 +299,8 @@ pub(crate) async fn run(
     loop {
         let paths: Vec<String> = report.borrow().paths.keys().cloned().collect();
         let needs_plugins = volumes.retention().list().needs_plugins;
-        let interval = if paths.is_empty() && !needs_plugins {
+        let has_data_files = !report.borrow().data_files.is_empty();
+        let interval = if paths.is_empty() && !needs_plugins && !has_data_files {
             INTERVAL
         } else {
             PATHS_INTERVAL

@@ -2,6 +2,7 @@
 //!
 //! `project-files/DIGEST` has the uploaded archive, and one unpacked copy for each path that it stands in for.
 
+use crate::data_files::DataFiles;
 use crate::volumes::{Volumes, name_for, path_kinds};
 use api::Streaming;
 use api::model::{
@@ -30,6 +31,7 @@ const UNPACKED: &str = "trusted.clusterd.unpacked";
 /// Project files of this node.
 pub(crate) struct ProjectFiles {
     pub dir: PathBuf,
+    pub data_files: DataFiles,
     /// Has the connections to the cluster.
     images: Fetcher,
     /// Lets tasks that start together fetch and unpack their files once.
@@ -46,9 +48,10 @@ pub(crate) async fn blocking<T: Send + 'static, E: Into<Status> + Send + 'static
 }
 
 impl ProjectFiles {
-    pub fn new(dir: PathBuf, images: Fetcher) -> Self {
+    pub fn new(state_dir: &Path, images: Fetcher) -> Self {
         Self {
-            dir,
+            dir: state_dir.join(FOLDER),
+            data_files: DataFiles::new(state_dir),
             images,
             turn: Mutex::default(),
         }
@@ -109,7 +112,8 @@ impl ProjectFiles {
     /// Creates the project files that this node lacks, and points the mounts at them. Returns the targets at which the
     /// container may write to a single file, which other nodes don't see.
     ///
-    /// A path whose content has one of the `later` digests counts as missing: the task's release had other files.
+    /// A path whose content has one of the `later` digests counts as missing: the task's release had other files. That doesn't
+    /// apply to a data file.
     pub async fn provide(
         &self,
         mounts: &mut [Mount],
@@ -132,6 +136,10 @@ impl ProjectFiles {
         for (path, digest, mount) in binds {
             let is_data = mount.project_kind().is_data();
             written.extend((!is_data && !mount.read_only).then(|| mount.target.clone()));
+            if let Some(place) = self.data_file(&path, &digest, mount.read_only).await? {
+                mount.source = MountSource::Bind(place.to_string_lossy().into_owned());
+                continue;
+            }
             let probed = path.clone();
             let later = later.to_vec();
             let uses_own = blocking(move || {
@@ -159,6 +167,37 @@ impl ProjectFiles {
             volumes.notify();
         }
         Ok(written)
+    }
+
+    /// Returns the place of the data file that a mount gets, if there is one.
+    async fn data_file(
+        &self,
+        source: &str,
+        digest: &str,
+        is_read_only: bool,
+    ) -> Result<Option<PathBuf>, Status> {
+        let data_files = self.data_files.clone();
+        let source = source.to_owned();
+        let digest = digest.to_owned();
+        blocking(move || {
+            let Some(file) = data_files.find(&source) else {
+                return Ok(None);
+            };
+            // With `:ro`, a user makes it a project file again, whose edits are deployed.
+            if is_read_only && (file.is_copy_of_other(&digest) || !file.place().is_file()) {
+                return Ok(None);
+            }
+            file.mark_needed();
+            let place = file.place();
+            if !place.is_file() {
+                return Err(Status::not_found(format!(
+                    "the data file {} is missing on this node; put it back, or create an empty one",
+                    place.display()
+                )));
+            }
+            Ok(Some(place))
+        })
+        .await
     }
 
     async fn unpack(&self, digest: &str, place: PathBuf) -> Result<(), Status> {

@@ -91,6 +91,12 @@ impl TaskDir {
         self.0.join("begun")
     }
 
+    /// Returns the file whose time is the end of the last watch over the task's writes to project files.
+    #[must_use]
+    pub fn watch_end(&self) -> PathBuf {
+        self.0.join("watch-end")
+    }
+
     /// Returns the file with the routes that the task has yet to serve.
     #[must_use]
     pub fn awaited_routes(&self) -> PathBuf {

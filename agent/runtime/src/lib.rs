@@ -44,6 +44,7 @@ mod spec;
 mod start;
 mod start_hold;
 mod terminal;
+mod write_watch;
 mod written_folders;
 
 pub use attach::{AttachedInput, AttachedOutput, Attachment};
@@ -66,4 +67,5 @@ pub use spec::{ContainerSpec, ExecSpec, LogConfig, User, WriteWatch};
 pub use start::Started;
 pub use start_hold::StartHold;
 pub use terminal::TerminalSize;
+pub use write_watch::FileWrites;
 pub use written_folders::mount_path;

@@ -9,6 +9,7 @@ use crate::node_context::NodeContext;
 use crate::overlay_view;
 use api::model::{NetworkMode, Timestamp};
 use std::net::Ipv4Addr;
+use tokio_util::sync::CancellationToken;
 
 /// Label of a container with its health check as JSON, because the check may come from the image.
 pub(super) const HEALTH_LABEL: &str = "health";
@@ -32,6 +33,9 @@ pub(super) async fn adopt(
         at_ms: found.started_at_ms.unwrap_or_default(),
     };
     if let Some(exit) = &found.exit {
+        let ended = CancellationToken::new();
+        ended.cancel();
+        super::file_writes::watch(node, assigned, &ended).await;
         announce(node, assigned, hostname, None, started);
         node.observer.ended(assigned.task.id, Some(exit.clone()));
         let exit = Exit::new(exit, assigned.memory_bytes_max());

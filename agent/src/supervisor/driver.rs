@@ -6,8 +6,8 @@ use super::prepare::{self, Prepared};
 use super::probe::{CheckResult, Prober};
 use super::saved_end::save_end;
 use super::start::Start;
-use super::task_state::{Action, End, InitialState, Input, TaskMachine};
-use super::{awaited_routes, container_end, symptoms};
+use super::task_state::{Action, End, Exit, InitialState, Input, TaskMachine};
+use super::{awaited_routes, container_end, file_writes, symptoms};
 use crate::node_context::NodeContext;
 use crate::route_trial;
 use crate::running_task::HealthReport;
@@ -114,6 +114,18 @@ pub(super) async fn drive(
     while driver.steps.join_next().await.is_some() {}
 }
 
+/// Waits until a task's container has ended, and its writes to project files are recorded.
+async fn wait_and_watch_files(node: &NodeContext, assigned: &AssignedTask) -> Exit {
+    let ended = CancellationToken::new();
+    let wait = async {
+        let exit = container_end::wait(node, assigned).await;
+        ended.cancel();
+        exit
+    };
+    let (exit, ()) = tokio::join!(wait, file_writes::watch(node, assigned, &ended));
+    exit
+}
+
 /// Result of a step that runs in the background.
 enum StepResult {
     Input(Input),
@@ -212,7 +224,7 @@ impl Driver {
                 Action::Watch => {
                     let desired = self.desired.clone();
                     self.steps.spawn(async move {
-                        let exit = container_end::wait(&node, &assigned).await;
+                        let exit = wait_and_watch_files(&node, &assigned).await;
                         if assigned.task.restarts > 0 {
                             mark_crash_loop(&node, id);
                         }

@@ -14,6 +14,7 @@ mod container_end;
 pub(crate) mod data_stamp;
 mod driver;
 mod earlier_images;
+mod file_writes;
 mod health;
 mod link_addr;
 mod offline_restart;

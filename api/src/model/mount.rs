@@ -182,6 +182,16 @@ impl Mount {
         )
     }
 
+    /// Returns the source of a single project file that the container may write to. The first write makes it a *data file*:
+    /// it then stays on its node, and no deploy or rollback replaces it.
+    #[must_use]
+    pub fn writable_project_file(&self) -> Option<&str> {
+        if self.read_only || self.project_kind() != ProjectKind::Copied {
+            return None;
+        }
+        self.bind_root()
+    }
+
     /// Returns the behaviour of a bind on a node that lacks its source.
     #[must_use]
     pub fn project_kind(&self) -> ProjectKind {

@@ -185,6 +185,10 @@ pub struct NodeDescription {
     /// Paths of the folders that restores have set aside, sorted. Only the first [`REPORTED_VOLUMES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aside_folders: Vec<String>,
+    /// Project files that containers have written to: the place of each on this node, by the source of its mounts. Needs
+    /// [`LEVEL_0_7`](super::LEVEL_0_7).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub data_files: BTreeMap<String, String>,
     /// Number of nodes whose probes arrive on the path that the cluster is about to switch to.
     #[serde(skip)]
     pub trial_peers: u32,

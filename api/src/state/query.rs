@@ -24,6 +24,14 @@ pub enum Lookup<T> {
 }
 
 impl State {
+    /// Returns the nodes on which a container has written to the project file with this source.
+    pub fn nodes_with_data_file<'a>(&'a self, source: &'a str) -> impl Iterator<Item = &'a Node> {
+        self.nodes
+            .values()
+            .map(AsRef::as_ref)
+            .filter(move |node| node.description.data_files.contains_key(source))
+    }
+
     /// Returns the log index of the last applied entry.
     #[must_use]
     pub fn revision(&self) -> u64 {

@@ -317,7 +317,7 @@ async fn deploy(
         return output::line(format!("Stack {name} is being deployed."));
     }
     wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
-    print_task_notes(client, &name, &done).await;
+    print_task_notes(client, &spec, &done).await;
     archives::wait(client, &spec).await?;
     let verb = if args.wait_jobs {
         "run or have completed"
@@ -395,11 +395,11 @@ pub(super) async fn wait_for_stack(
 }
 
 /// Prints what only the tasks' nodes have found: the volumes of images, and problems with the files of changed services.
-async fn print_task_notes(client: &Client, stack: &str, done: &DeployStackReply) {
+async fn print_task_notes(client: &Client, stack: &api::model::StackSpec, done: &DeployStackReply) {
     let mut printed = done.notes.clone();
     let unchanged = outcome::services(&done.unchanged);
     let request = ListTasksRequest {
-        stack: Some(stack.to_owned()),
+        stack: Some(stack.name.clone()),
         running_only: true,
         ..ListTasksRequest::default()
     };
@@ -425,7 +425,11 @@ async fn print_task_notes(client: &Client, stack: &str, done: &DeployStackReply)
                 printed.push(text);
             }
         }
+        let service = stack.services.get(&task.service_name);
         for target in status.slot_data {
+            if service.is_some_and(|service| project::holds_task(&service.spec, &target)) {
+                continue;
+            }
             let note = api::model::slot_data_note(&task.service_name, &target);
             if !printed.contains(&note) {
                 screen::note(&note);

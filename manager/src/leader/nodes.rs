@@ -91,6 +91,7 @@ impl Leader {
             let mut client = DataClient::new(self.local.dialer.node(&address(node), node.id));
             let request = Digests {
                 digests: digests.clone(),
+                ..Digests::default()
             };
             calls.push(async move {
                 timeout(ANSWER_BOUND, client.find_files(request))

@@ -5,6 +5,7 @@
 //! are placed: a second pass over the result would give the same ones.
 
 mod claims;
+mod data_files;
 mod filters;
 mod generic;
 mod needs;

@@ -1,6 +1,7 @@
 //! Requirements of a service's tasks on their nodes, and the reasons why a node doesn't meet them.
 
 use super::Placer;
+use super::data_files::DataFile;
 use super::filters::{ConstraintFilter, accepts_tasks};
 use super::resources::{Amounts, Shortage};
 use crate::companions::{self, Hosts};
@@ -33,6 +34,8 @@ pub(super) struct Needs<'a> {
     level: (u32, &'static str),
     /// Project files that were too large to copy.
     paths: Vec<String>,
+    /// Project files that the task has written to.
+    data_files: Vec<DataFile<'a>>,
     /// Plugins of the volumes whose mounts name no driver, such as external ones.
     plugins: Vec<&'a str>,
     /// The service and its companions, as far as they have data.
@@ -63,6 +66,13 @@ pub(super) enum Unfit {
     TooOld(&'static str),
     /// The node lacks this path.
     NoPath(String),
+    /// The node lacks a data file.
+    NoDataFile {
+        /// Path as the Compose file has it.
+        name: String,
+        /// Host name of the node that has it.
+        node: String,
+    },
     /// The node lacks the devices of this request.
     NoDevice(String),
     /// The node lacks this volume plugin.
@@ -119,6 +129,7 @@ impl<'a> Needs<'a> {
                 .filter(|data| data.mount.project_kind().is_in_place())
                 .map(|data| data.name)
                 .collect(),
+            data_files: DataFile::holding(view.state, service),
             plugins: SlotRef::new(service, 1)
                 .sources()
                 .filter(|data| {
@@ -192,6 +203,12 @@ impl<'a> Needs<'a> {
         };
         if let Some(path) = self.paths.iter().find(is_missing) {
             return Some(Unfit::NoPath(path.clone()));
+        }
+        if let Some(file) = self.data_files.iter().find(|file| !file.is_on(node)) {
+            return Some(Unfit::NoDataFile {
+                name: file.name.to_owned(),
+                node: file.node.description.hostname.clone(),
+            });
         }
         let busy = self.busy.iter().find(|(id, _)| *id == node.id);
         busy.map(|(_, reason)| Unfit::Busy(reason.clone()))

@@ -47,6 +47,10 @@ impl Unfit {
                 Verb::Has,
                 format!("nothing at {path}, which the deploy could not copy"),
             ),
+            Self::NoDataFile { name, node } => (
+                Verb::Is,
+                format!("without the data file {name}, which is on {node}"),
+            ),
             Self::NoDevice(request) => (
                 Verb::Has,
                 format!("no {request} in /etc/cdi or /var/run/cdi"),

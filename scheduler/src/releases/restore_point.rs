@@ -4,7 +4,7 @@
 //! For a volume with an archive, it is a time in that archive.
 
 use crate::volumes::backups::current_copies;
-use crate::volumes::{SlotRef, observe, policies};
+use crate::volumes::{SlotRef, observe, policies, unnamed_paths};
 use api::model::{
     Command, Message, Release, ReleaseData, ReleaseResult, RestoreOwner, RestoreSource, Service,
     ServiceId, Timestamp, short_snapshot,
@@ -237,7 +237,7 @@ pub fn kept(states: [&State; 2], stack: &str, data: &[ReleaseData]) -> Vec<Strin
             names.extend(written.map(|it| it.name));
         }
         let mut tasks = state.tasks_of_service(service.id);
-        if tasks.any(|it| !it.status.slot_data.is_empty()) {
+        if tasks.any(|task| unnamed_paths(state, task).next().is_some()) {
             names.insert(format!("the anonymous volumes of {}", service.spec.name));
         }
     }

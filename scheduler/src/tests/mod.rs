@@ -7,6 +7,7 @@ mod clocks;
 mod cluster;
 mod companions;
 mod containers;
+mod data_files;
 mod dependencies;
 mod devices;
 mod global;

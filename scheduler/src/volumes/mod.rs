@@ -45,7 +45,7 @@ pub use plugins::{
 pub use policies::{failing_over, of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained, startable_specs, variant_key};
 pub use scope::Scope;
-pub use unnamed::may_declare;
+pub use unnamed::{may_declare, unnamed_paths};
 
 use api::model::{ClusterVolume, CopyKind, Message, data_title, is_folder};
 use api::state::{Op, State};

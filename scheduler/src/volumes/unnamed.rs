@@ -2,8 +2,8 @@
 
 use crate::view::newest_first;
 use api::model::{
-    ContainerSpec, MountSource, Node, Service, ServiceId, Task, TaskState, Timestamp, aside_origin,
-    covering_volume, split_slot, unnamed_slot,
+    ContainerSpec, MountSource, Node, Service, ServiceId, Task, TaskState, TaskTemplate, Timestamp,
+    aside_origin, covering_volume, split_slot, unnamed_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,6 +98,21 @@ pub(crate) fn has_run(task: &Task) -> bool {
     (TaskState::Starting..=TaskState::Failed).contains(&task.status.state)
 }
 
+/// Returns the paths at which a task has volumes without a name. Its node also reports writable project files among its data.
+pub fn unnamed_paths<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a str> {
+    let template = state.template(task);
+    task.status
+        .slot_data
+        .iter()
+        .map(|path| path.trim_end_matches('/'))
+        .filter(move |path| !template.is_some_and(|template| is_project_file(template, path)))
+}
+
+fn is_project_file(template: &TaskTemplate, path: &str) -> bool {
+    let mut mounts = template.container.mounts.iter();
+    mounts.any(|mount| mount.target == path && mount.writable_project_file().is_some())
+}
+
 /// Returns the volumes of a container's image, if they are known.
 pub(super) fn of_image(container: &ContainerSpec) -> Option<&[String]> {
     container.pinned_image.as_ref()?.volumes.as_deref()
@@ -133,9 +148,9 @@ pub(super) fn paths<'a>(state: &'a State, service: &'a Service) -> BTreeSet<&'a 
     let target = |mount: &'a api::model::Mount| mount.target.trim_end_matches('/');
     let mut paths = declared(container);
     let mut add = |reported: &'a [String], earlier: &'a [api::model::Mount]| {
-        let earlier = earlier
-            .iter()
-            .filter(|it| it.source == MountSource::Anonymous);
+        let earlier = earlier.iter().filter(|mount| {
+            mount.source == MountSource::Anonymous || mount.writable_project_file().is_some()
+        });
         let is_of_image = |path: &&str| {
             !earlier
                 .clone()
@@ -169,7 +184,11 @@ pub(super) fn paths<'a>(state: &'a State, service: &'a Service) -> BTreeSet<&'a 
         .map(|it| &it.template.container.mounts[..]);
     let mut has_files = false;
     for kept in last_used(state, service.id) {
-        has_files = true;
+        let is_file = |path: &String| {
+            let mut templates = service.templates();
+            templates.any(|template| is_project_file(template, path))
+        };
+        has_files |= kept.paths.is_empty() || !kept.paths.iter().all(is_file);
         if slots.is_empty() {
             add(kept.paths, previous.unwrap_or_default());
         }

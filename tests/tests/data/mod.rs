@@ -4,6 +4,7 @@
 mod beside_a_writer;
 mod bin;
 mod binds;
+mod data_files;
 mod edits;
 mod faults;
 mod instant;

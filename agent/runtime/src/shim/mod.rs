@@ -28,7 +28,6 @@ mod start_error;
 mod streams;
 mod syslog;
 mod watchdog;
-mod write_watch;
 
 use crate::{cgroup, passed_fds};
 use std::ffi::OsString;

@@ -7,7 +7,6 @@ use super::process_setup::{DefaultSignals, NeutralOomScore, become_subreaper, re
 use super::program::{Program, Role};
 use super::start_error::{exit_code, with_causes, without_prefix};
 use super::streams::{self, Streams};
-use super::write_watch;
 use crate::cgroup;
 use crate::container_dir::{
     ContainerDir, EXIT, ExitRecord, LIBCONTAINER_STATE, RUNNING, RunningRecord, START, StartRecord,
@@ -18,6 +17,7 @@ use crate::memory;
 use crate::process::ProcessId;
 use crate::shim_protocol::{ATTACH_FD, HELD_FROM, STDERR_FRAME, STDOUT_FRAME, StatusPipe};
 use crate::spec::ContainerSpec;
+use crate::write_watch;
 use libcontainer::container::Container;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;

@@ -2,13 +2,13 @@
 
 use super::checkout::Checkout;
 use crate::client::Client;
-use crate::output;
+use crate::{output, screen};
 use anyhow::{Context, Result, ensure};
 use api::model::{
     Message, Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath,
-    Service, StackSpec,
+    Service, ServiceSpec, StackSpec,
 };
-use api::proto::{Digests, ListServicesRequest};
+use api::proto::{DataFile, Digests, ListServicesRequest};
 use api::{message, warning};
 use rpc::chunks;
 use std::collections::BTreeMap;
@@ -23,6 +23,8 @@ use volume_data::archive::{self, Owners};
 pub struct Project<'a> {
     checkout: Option<&'a Checkout>,
     archives: BTreeMap<String, File>,
+    /// The stack's files that containers have written to.
+    data_files: Vec<DataFile>,
     /// One line for each path.
     pub notes: Vec<Message>,
 }
@@ -110,7 +112,14 @@ impl<'a> Project<'a> {
         if binds.is_empty() {
             return Ok(project);
         }
-        match client.control().find_files(Digests::default()).await {
+        let deployed = deployed_mounts(client, name).await?;
+        let own = binds.keys().map(|path| project.place(path, false));
+        let earlier = deployed.iter().filter_map(|old| old.mount.bind_root());
+        let request = Digests {
+            sources: own.chain(earlier.map(str::to_owned)).collect(),
+            ..Digests::default()
+        };
+        match client.control().find_files(request).await {
             Err(status)
                 if matches!(
                     status.code(),
@@ -123,9 +132,9 @@ impl<'a> Project<'a> {
                 ));
                 return Ok(project);
             }
-            answer => drop(answer?),
+            answer => project.data_files = answer?.into_inner().data_files,
         }
-        project.decide(binds, &deployed_mounts(client, name).await?)?;
+        project.decide(binds, &deployed)?;
         Ok(project)
     }
 
@@ -167,7 +176,9 @@ impl<'a> Project<'a> {
                     },
                 ))
             });
+            let data_file = self.data_file(&path, &bind, deployed);
             let (source, mut project) = match root {
+                _ if let Some(kept) = data_file => kept,
                 _ if !is_data => (self.place(&path, false), self.copy(&path, &bind, deployed)?),
                 Some(inside)
                     if old
@@ -236,6 +247,71 @@ impl<'a> Project<'a> {
             "{written} is data: it stays at {source} on its node, and changes here are not copied (those of :ro mounts are)"
         ));
         Ok((source.clone(), kept))
+    }
+
+    /// Returns the path on the nodes and the settings of a single file that a container has written to. Like a data folder, it
+    /// keeps both. If all of its mounts are read-only, it is a project file again.
+    fn data_file(
+        &mut self,
+        path: &str,
+        bind: &Bind<'_>,
+        deployed: &[Deployed],
+    ) -> Option<(String, ProjectPath)> {
+        if bind.mounts.iter().all(|mount| mount.read_only) || Path::new(path).is_dir() {
+            return None;
+        }
+        let written = &bind.written;
+        let mut old_mounts = deployed.iter().map(|old| &old.mount);
+        let kept = old_mounts.find_map(|old| {
+            let project = old
+                .options
+                .project
+                .as_ref()
+                .filter(|old| old.written == *written)?;
+            let file = self.find_data_file(old.writable_project_file()?)?;
+            Some((file, project.clone()))
+        });
+        let (file, project) = match kept {
+            Some(kept) => kept,
+            // The file has outlasted the removal of its stack or service.
+            None => {
+                let file = self.find_data_file(&self.place(path, false))?;
+                (file, self.first_content(path)?)
+            }
+        };
+        let DataFile {
+            source,
+            node,
+            place,
+        } = file;
+        self.notes.push(message!(
+            "{written} is data, because a container has written to it: it stays at {place} on {node}, and no deploy or rollback changes it"
+        ));
+        // Only a copy can differ from the user's file. Notes are printed once, and this has to be said at each deploy.
+        if place != source
+            && pack(path, Owners::Kept).is_ok_and(|(digest, _)| Some(digest) != project.digest)
+        {
+            screen::remark(warning!(
+                "your changes to {written} are not deployed, because a container has written to its copy";
+                "edit {place} on {node},";
+                "or mount the file with :ro"
+            ));
+        }
+        Some((source, project))
+    }
+
+    fn find_data_file(&self, source: &str) -> Option<DataFile> {
+        self.data_files
+            .iter()
+            .find(|file| file.source == source)
+            .cloned()
+    }
+
+    /// Returns the settings of a data file that no deployed service mounts. Nodes without the data get its content here.
+    fn first_content(&mut self, path: &str) -> Option<ProjectPath> {
+        let (digest, archive) = pack(path, Owners::Kept).ok()?;
+        self.archives.insert(digest.clone(), archive);
+        Some(project_path(ProjectKind::Copied, Some(digest)))
     }
 
     /// Returns the path on the nodes for one of this machine.
@@ -337,7 +413,10 @@ impl<'a> Project<'a> {
         let digests = self.archives.keys().cloned().collect();
         let known = client
             .control()
-            .find_files(Digests { digests })
+            .find_files(Digests {
+                digests,
+                ..Digests::default()
+            })
             .await?
             .into_inner()
             .digests;
@@ -361,6 +440,13 @@ impl<'a> Project<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns true if a path in a service's container is a project file that keeps the task on its node once it is written.
+pub fn holds_task(service: &ServiceSpec, target: &str) -> bool {
+    let mut mounts = service.template.container.mounts.iter();
+    service.mode.replicas() == Some(1)
+        && mounts.any(|mount| mount.target == target && mount.writable_project_file().is_some())
 }
 
 /// Returns the digest and the archive of a path.

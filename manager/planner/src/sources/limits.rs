@@ -352,8 +352,9 @@ impl Check<'_> {
         };
         let services = self.state.services_of_stack(&self.stack.name);
         let mut deployed = services.flat_map(|it| &it.spec.template.container.mounts);
+        let is_data_file = self.state.nodes_with_data_file(path).next().is_some();
         let is_kept = |old: &Mount| {
-            old.project_kind().is_data()
+            (old.project_kind().is_data() || is_data_file)
                 && old.source == mount.source
                 && old.bind_root() == mount.bind_root()
         };

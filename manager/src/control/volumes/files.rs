@@ -8,7 +8,7 @@ use crate::jobs::spares;
 use crate::leader::failed_on;
 use api::Streaming;
 use api::model::{NodeId, Role};
-use api::proto::{DataChunk, Digests, Done, FilesRequest, ListNeededRequest, Needed};
+use api::proto::{DataChunk, DataFile, Digests, Done, FilesRequest, ListNeededRequest, Needed};
 use api::state::State;
 use futures_util::{Stream, TryStreamExt};
 use planner::lookup::data_node;
@@ -24,6 +24,21 @@ pub async fn find(control: &Control, request: Digests) -> Result<Digests, Status
     found.retain(|_, nodes| nodes.iter().any(|node| node.cert.role == Role::Manager));
     Ok(Digests {
         digests: found.into_keys().collect(),
+        sources: Vec::new(),
+        data_files: request
+            .sources
+            .iter()
+            .filter_map(|source| data_file(&state, source))
+            .collect(),
+    })
+}
+
+fn data_file(state: &State, source: &str) -> Option<DataFile> {
+    let node = &state.nodes_with_data_file(source).next()?.description;
+    Some(DataFile {
+        source: source.to_owned(),
+        node: node.hostname.clone(),
+        place: node.data_files.get(source)?.clone(),
     })
 }
 

@@ -1,7 +1,9 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, NodeDescription, NodeId, StrainKind};
+use api::model::{
+    LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7, NodeDescription, NodeId, StrainKind,
+};
 use api::state::{Op, State};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -79,6 +81,9 @@ pub(super) fn storable<'a>(
     if state.level() < LEVEL_0_6 {
         stored.to_mut().aside_folders.clear();
         stored.to_mut().former_names.clear();
+    }
+    if state.level() < LEVEL_0_7 {
+        stored.to_mut().data_files.clear();
     }
     stored
 }

@@ -75,12 +75,7 @@ pub fn as_running<'a>(
             all,
         );
         let mut paths = unnamed::declared(&template.container);
-        paths.extend(
-            task.status
-                .slot_data
-                .iter()
-                .map(|path| path.trim_end_matches('/')),
-        );
+        paths.extend(unnamed::unnamed_paths(state, task));
         add_unnamed(state, service, paths, all);
     }
 }

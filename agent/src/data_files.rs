@@ -1,0 +1,186 @@
+//! Data files: single project files that a container has written to, such as `./app.db`. No deploy or rollback replaces them.
+//!
+//! `data-files/NAME/record.json` marks one, where NAME stands for the source of its mounts. If the node lacks that path, the
+//! container has written to a copy. `file` beside the record is then a hard link to that copy, so it outlasts the uploaded archive.
+
+use crate::volumes::name_for;
+use api::model::REPORTED_PATHS_MAX;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use support::atomic_file;
+
+/// Name of the folder below the state folder.
+pub(crate) const FOLDER: &str = "data-files";
+const RECORD: &str = "record.json";
+const COPY: &str = "file";
+/// Time for which the record of a missing file stays after a task last needed it: 90 days, as for a data folder.
+const MISSING_KEPT: Duration = Duration::from_secs(90 * 24 * 3_600);
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// Source of the file's mounts.
+    source: String,
+    /// Digest of the archive that the file was unpacked from; absent if the source itself is the file.
+    copy_of: Option<String>,
+}
+
+/// A data file of this node.
+pub(crate) struct DataFile {
+    record: Record,
+    dir: PathBuf,
+}
+
+impl DataFile {
+    fn load(dir: PathBuf) -> Option<Self> {
+        let record = serde_json::from_slice(&fs::read(dir.join(RECORD)).ok()?).ok()?;
+        Some(Self { record, dir })
+    }
+
+    /// Returns the file's path on this node.
+    pub fn place(&self) -> PathBuf {
+        if self.record.copy_of.is_some() {
+            self.dir.join(COPY)
+        } else {
+            PathBuf::from(&self.record.source)
+        }
+    }
+
+    /// Returns true if the file is a copy of other content than that of `digest`.
+    pub fn is_copy_of_other(&self, digest: &str) -> bool {
+        self.record
+            .copy_of
+            .as_deref()
+            .is_some_and(|own| own != digest)
+    }
+
+    /// Postpones the garbage collection of the record.
+    pub fn mark_needed(&self) {
+        // Without the new time, the record still stays while its file exists.
+        let _ = File::open(&self.dir).and_then(|dir| dir.set_modified(SystemTime::now()));
+    }
+
+    fn has_expired(&self) -> bool {
+        let needed_at = fs::metadata(&self.dir).and_then(|dir| dir.modified());
+        let unused = needed_at.ok().and_then(|at| at.elapsed().ok());
+        unused > Some(MISSING_KEPT) && !self.place().exists()
+    }
+}
+
+/// The data files of this node. All methods block.
+#[derive(Debug, Clone)]
+pub(crate) struct DataFiles {
+    dir: PathBuf,
+}
+
+impl DataFiles {
+    pub fn new(state_dir: &Path) -> Self {
+        Self {
+            dir: state_dir.join(FOLDER),
+        }
+    }
+
+    /// Returns the data file of a mount's source, even if someone has deleted its content.
+    pub fn find(&self, source: &str) -> Option<DataFile> {
+        DataFile::load(self.dir.join(name_for(source)))
+    }
+
+    /// Records durably that a container has written to `mounted`, which is `source` or a copy from the archive `digest`.
+    pub fn add(&self, source: &str, digest: &str, mounted: &Path) -> io::Result<()> {
+        if self.find(source).is_some() {
+            return Ok(());
+        }
+        let dir = self.dir.join(name_for(source));
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        let is_copy = mounted != Path::new(source);
+        // A link exists already if an earlier attempt was interrupted.
+        if is_copy && !dir.join(COPY).exists() {
+            fs::hard_link(mounted, dir.join(COPY))?;
+        }
+        let record = Record {
+            source: source.to_owned(),
+            copy_of: is_copy.then(|| digest.to_owned()),
+        };
+        atomic_file::write(&dir.join(RECORD), &serde_json::to_vec(&record)?)?;
+        atomic_file::sync_name(&dir)?;
+        atomic_file::sync_name(&self.dir)
+    }
+
+    /// Returns the places of the files that exist, by their sources.
+    pub fn places(&self) -> BTreeMap<String, String> {
+        self.all()
+            .filter(|file| file.place().is_file())
+            .take(REPORTED_PATHS_MAX)
+            .map(|file| {
+                (
+                    file.record.source.clone(),
+                    file.place().display().to_string(),
+                )
+            })
+            .collect()
+    }
+
+    /// Removes the records of files that have long been missing.
+    pub fn collect_garbage(&self) {
+        for file in self.all().filter(DataFile::has_expired) {
+            if let Err(error) = fs::remove_dir_all(&file.dir) {
+                tracing::warn!(dir = %file.dir.display(), %error, "can't remove the record of a deleted data file");
+            }
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = DataFile> {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        entries.filter_map(|entry| DataFile::load(entry.path()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_written_copy_outlasts_its_archive() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = DataFiles::new(dir.path());
+        let copy = dir.path().join("copy");
+        fs::write(&copy, "order-1").unwrap();
+        files.add("/shop/app.db", "first", &copy).unwrap();
+        fs::write(&copy, "order-2").unwrap();
+        fs::remove_file(&copy).unwrap();
+
+        let file = files.find("/shop/app.db").unwrap();
+        assert_eq!(fs::read_to_string(file.place()).unwrap(), "order-2");
+        assert!(file.is_copy_of_other("second"));
+        assert!(!file.is_copy_of_other("first"));
+    }
+
+    #[test]
+    fn only_the_record_of_a_file_that_has_long_been_missing_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = DataFiles::new(dir.path());
+        let path = dir.path().join("app.db");
+        let source = path.to_str().unwrap();
+        fs::write(&path, "").unwrap();
+        files.add(source, "first", &path).unwrap();
+        let record_dir = File::open(files.find(source).unwrap().dir).unwrap();
+
+        record_dir.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        files.collect_garbage();
+        assert_eq!(files.places()[source], source);
+
+        fs::remove_file(&path).unwrap();
+        files.find(source).unwrap().mark_needed();
+        files.collect_garbage();
+        assert!(files.places().is_empty());
+        assert!(files.find(source).is_some());
+
+        record_dir.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        files.collect_garbage();
+        assert!(files.find(source).is_none());
+    }
+}

@@ -82,7 +82,7 @@ pub struct TaskNet {
 pub struct Attached {
     /// Mount point of the task's network namespace.
     pub netns: PathBuf,
-    /// Duplicates of the resolver's sockets: UDP, then the TCP listener, both on 127.0.0.11:53. While another process
+    /// Duplicates of the resolver's sockets: UDP, the TCP listener, and the owner of their rules. While another process
     /// holds them, queries stay queued when the daemon is down. Pass them to
     /// [`Overlay::adopt`](crate::Overlay::adopt).
     pub dns_fds: Vec<OwnedFd>,

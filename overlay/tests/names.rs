@@ -1,15 +1,15 @@
 //! Names in tasks: those of the cluster, and those that are forwarded.
 
 use crate::lab::{
-    Cluster, Lab,
+    Cluster, Lab, ask_udp,
     dns::{addresses, question, rcode},
-    eventually, inside, ip,
+    eventually, inside, ip, run_in,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use overlay::dns::in_progress::QUESTIONS_MAX;
+use overlay::{Protocol, PublishedPort, dns::in_progress::QUESTIONS_MAX};
 use std::{
     io::{Read, Write},
-    net::{TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream, UdpSocket},
     time::Duration,
 };
 
@@ -85,9 +85,7 @@ fn a_large_answer_of_the_hosts_name_server_arrives_over_tcp() {
     let a = cluster.task("a", 1, 0, "10.0.9.2");
     lab.set_view(&cluster.view);
     let task = node.attach(&a);
-    let server = inside(&node.ns, || {
-        std::net::TcpListener::bind("127.0.0.53:53").unwrap()
-    });
+    let server = inside(&node.ns, || TcpListener::bind("127.0.0.53:53").unwrap());
     std::fs::write(node.dir.path().join("resolv.conf"), "nameserver 127.0.0.53").unwrap();
     std::thread::spawn(move || {
         let mut stream = server.accept().unwrap().0;
@@ -229,4 +227,37 @@ fn a_dead_domain_at_the_limit_leaves_other_names_working_and_is_reported() {
         .lookups_at_limit
         .clone();
     assert_eq!(reported.as_ref(), a.names.first());
+}
+
+#[test]
+fn a_name_server_in_a_container_has_port_53_and_the_resolver_survives_its_firewall() {
+    let lab = Lab::new(1);
+    let node = &lab.nodes[0];
+    let mut cluster = Cluster::new();
+    let mut spec = cluster.task("dns", 1, 0, "10.0.9.2");
+    spec.ports = vec![PublishedPort {
+        protocol: Protocol::Udp,
+        published: 53,
+        target: 53,
+    }];
+    lab.set_view(&cluster.view);
+    let task = node.attach(&spec);
+    let local = node.local_networks();
+    let container = node.container(&local, "172.17.0.2", &[]);
+    for (ns, name, addr) in [
+        (&task.ns, "dns.1", ip("10.0.9.2")),
+        (&container, "c2", ip("172.17.0.2")),
+    ] {
+        run_in(ns, "iptables -t nat -F && nft flush ruleset");
+        inside(ns, || {
+            let _listener = TcpListener::bind("[::]:53").unwrap();
+            serve_dns("0.0.0.0:53", 7);
+            let by_udp = ask_udp(ip("127.0.0.11"), 53, &question(name, 1)).unwrap();
+            assert_eq!(addresses(&by_udp), [addr]);
+            assert_eq!(addresses(&ask_by_tcp(name)), [addr]);
+        });
+    }
+    let asked = question("example.org", 1);
+    let answer = inside(&lab.underlay, || ask_udp(node.addr, 53, &asked)).unwrap();
+    assert_eq!(addresses(&answer), [ip("203.0.113.7")]);
 }

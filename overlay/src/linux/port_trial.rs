@@ -56,7 +56,7 @@ pub fn is_listening(pid: i32) -> bool {
 
 fn listeners_of(process: &str) -> BTreeSet<SocketAddr> {
     let all = sockets(process).into_iter();
-    all.filter(|(addr, state)| *state == LISTEN && *addr != RESOLVER.into())
+    all.filter(|(_, state)| *state == LISTEN)
         .map(|(addr, _)| addr)
         .collect()
 }
@@ -75,13 +75,16 @@ pub fn has_clients(pid: i32) -> bool {
     })
 }
 
-/// Returns the local addresses and the states of the TCP sockets that a folder in `/proc` lists.
+/// Returns the local addresses and the states of the TCP sockets that a folder in `/proc` lists, without the resolver's.
 fn sockets(process: &str) -> Vec<(SocketAddr, u8)> {
     // A kernel without IPv6 lacks the second table.
     let tables =
         ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{process}/net/{table}")));
     let lines = tables.iter().flatten().flat_map(|table| table.lines());
-    lines.filter_map(socket).collect()
+    lines
+        .filter_map(socket)
+        .filter(|(addr, _)| addr.ip() != *RESOLVER.ip())
+        .collect()
 }
 
 fn socket(line: &str) -> Option<(SocketAddr, u8)> {

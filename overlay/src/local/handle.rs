@@ -158,6 +158,7 @@ impl LocalNetworks {
         let sandbox = self.sandboxes.lock().await.remove(id);
         if let Some(mut sandbox) = sandbox {
             sandbox.stop_resolver().await;
+            support::task::spawn_blocking(move || drop(sandbox.sockets));
         }
         let mut errors = Vec::new();
         if net.is_some_and(|net| !net.ports.is_empty()) {

@@ -141,6 +141,10 @@ impl NetworkService {
                 Some(server) => server.stop().await,
                 None => {}
             }
+            if matches!(old.settings, Some(Settings::Resolver(_))) {
+                // Closing the owner of a resolver's rules blocks.
+                self.finishing.spawn_blocking(move || drop(old.entry));
+            }
         }
         is_changed
     }

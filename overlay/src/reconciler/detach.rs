@@ -57,7 +57,7 @@ impl State {
             if let Some(server) = server {
                 server.stop().await;
             }
-            drop((ns, nft, sockets));
+            support::task::spawn_blocking(move || drop((ns, nft, sockets)));
             let path = context.task_path(&id);
             let removed = remove_task_netns(&context, &path, &state, &networks).await;
             JobResult::Detached(id, removed)

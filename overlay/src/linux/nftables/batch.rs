@@ -44,6 +44,24 @@ pub(super) const APPEND: u16 = 0x800;
 /// `NFT_REG_1`.
 pub(super) const REG: u32 = 1;
 
+/// A table, by its address family and its name.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Table<'a> {
+    pub family: i32,
+    pub name: &'a str,
+}
+
+/// Type of a base chain, with the packets that pass it.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Hook<'a> {
+    /// The first packet of each connection that arrives.
+    NatPrerouting,
+    /// The first packet of each connection that a program opens.
+    NatOutput,
+    /// Each frame that arrives on this link.
+    Ingress(&'a str),
+}
+
 /// Builder of a transaction, which the kernel applies as a whole or not at all.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
@@ -62,6 +80,53 @@ impl Batch {
     /// Adds a message for an address family.
     pub fn message(&mut self, family: i32, kind: Kind, flags: u16, attrs: impl FnOnce(&mut Attrs)) {
         self.raw(kind.number(), flags, family, 0, attrs);
+    }
+
+    /// Deletes a table, if it exists.
+    pub fn delete_table(&mut self, table: Table) {
+        // Creating an existing table succeeds. It ensures that the next message can delete the table.
+        self.message(table.family, Kind::NewTable, CREATE | ACK, |a| {
+            a.text(1, table.name);
+        });
+        self.message(table.family, Kind::DelTable, 0, |a| a.text(1, table.name));
+    }
+
+    /// Creates an empty table, in place of any other of its name.
+    pub fn reset_table(&mut self, table: Table) {
+        self.delete_table(table);
+        self.message(table.family, Kind::NewTable, CREATE, |a| {
+            a.text(1, table.name);
+        });
+    }
+
+    /// Creates a chain that accepts the packets which none of its rules decides about.
+    pub fn base_chain(&mut self, table: Table, name: &str, hook: Hook, priority: i32) {
+        let (kind, number) = match hook {
+            Hook::NatPrerouting => ("nat", libc::NF_INET_PRE_ROUTING),
+            Hook::NatOutput => ("nat", libc::NF_INET_LOCAL_OUT),
+            Hook::Ingress(_) => ("filter", libc::NF_NETDEV_INGRESS),
+        };
+        self.message(table.family, Kind::NewChain, CREATE, |a| {
+            a.text(1, table.name);
+            a.text(3, name);
+            a.text(7, kind);
+            a.nest(4, |a| {
+                a.be32(1, number.unsigned_abs());
+                a.bytes(2, &priority.to_be_bytes());
+                if let Hook::Ingress(link) = hook {
+                    a.text(3, link);
+                }
+            });
+        });
+    }
+
+    /// Appends a rule to a chain.
+    pub fn rule(&mut self, table: Table, chain: &str, exprs: impl FnOnce(&mut Attrs)) {
+        self.message(table.family, Kind::NewRule, CREATE | APPEND, |a| {
+            a.text(1, table.name);
+            a.text(2, chain);
+            a.nest(4, exprs);
+        });
     }
 
     /// Ends the transaction and returns its bytes.

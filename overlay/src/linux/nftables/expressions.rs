@@ -1,6 +1,10 @@
 //! Expressions that several kinds of rules use. Values pass from one to the next in the register [`REG`].
 
 use super::batch::{Attrs, REG};
+use std::net::SocketAddrV4;
+
+/// `NFT_REG_2`.
+const PORT_REG: u32 = 2;
 
 impl Attrs<'_> {
     /// Loads a constant.
@@ -18,6 +22,24 @@ impl Attrs<'_> {
             a.be32(2, 1); // network header
             a.be32(3, offset);
             a.be32(4, len);
+        });
+    }
+
+    /// Ends the rule unless the network header has these bytes at an offset.
+    pub fn match_header(&mut self, offset: u32, value: &[u8]) {
+        self.load_header(offset, u32::try_from(value.len()).unwrap_or(u32::MAX));
+        self.compare(libc::NFT_CMP_EQ, value);
+    }
+
+    /// Sends the connection to another address and port.
+    pub fn translate_destination(&mut self, to: SocketAddrV4) {
+        self.load_bytes(REG, &to.ip().octets());
+        self.load_bytes(PORT_REG, &to.port().to_be_bytes());
+        self.expr("nat", |a| {
+            a.be32(1, 1); // destination
+            a.be32(2, libc::AF_INET.unsigned_abs());
+            a.be32(3, REG);
+            a.be32(5, PORT_REG);
         });
     }
 

@@ -7,6 +7,7 @@
 //! - [`NftSocket`]: virtual addresses, in each task's namespace. They change whenever a task of the same networks
 //!   starts or ends. A process per change would cost more than all the rest, so a netlink socket opened in the
 //!   namespace stays open and carries the messages. It also removes flows that lead to a task which has ended.
+//! - `resolver_table`: port 53 of the resolver's address, in each container's namespace.
 
 pub(super) mod batch;
 mod conntrack;
@@ -18,6 +19,7 @@ mod ingress_table;
 mod local_table;
 mod port_rules;
 mod program;
+mod resolver_table;
 mod socket;
 mod vips;
 
@@ -26,5 +28,6 @@ pub use guard_tables::GuardTables;
 pub use host_table::HostTable;
 pub use ingress_table::IngressTable;
 pub use local_table::{has_local_rules, set_local_rules};
+pub(super) use resolver_table::redirect_resolver;
 pub use socket::NftSocket;
 pub use vips::TABLE;

@@ -7,9 +7,6 @@ use crate::{
     plan::{INGRESS_TABLE, PortRule},
 };
 
-/// `NFT_REG_2`.
-const PORT_REG: u32 = 2;
-
 /// Returns the transaction that replaces the rules of these chains.
 pub(super) fn transaction(chains: &[(String, Vec<PortRule>)]) -> Vec<u8> {
     let mut batch = Batch::begin();
@@ -57,12 +54,5 @@ fn expressions(a: &mut Attrs, rule: &PortRule) {
         Protocol::Udp => 17,
         Protocol::Sctp => 132,
     });
-    a.load_bytes(REG, &rule.to.ip().octets());
-    a.load_bytes(PORT_REG, &rule.to.port().to_be_bytes());
-    a.expr("nat", |a| {
-        a.be32(1, 1); // destination
-        a.be32(2, libc::AF_INET.unsigned_abs());
-        a.be32(3, REG);
-        a.be32(5, PORT_REG);
-    });
+    a.translate_destination(rule.to);
 }

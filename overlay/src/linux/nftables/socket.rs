@@ -58,6 +58,11 @@ impl NftSocket {
         })
     }
 
+    /// Returns the bare socket.
+    pub(super) fn into_fd(self) -> OwnedFd {
+        self.fd
+    }
+
     /// Changes the virtual addresses in one transaction. The first change on a socket must be a reset.
     ///
     /// # Errors

@@ -367,6 +367,7 @@ fn add_endpoint(
         addr: Ipv4Addr::from(endpoint.addr),
         node: Ipv4Addr::from(endpoint.vtep),
         service,
+        slot: endpoint.slot,
         names,
         aliases: Vec::new(),
         hostname: Some(endpoint.hostname.clone()).filter(|it| !it.is_empty()),

@@ -135,6 +135,9 @@ pub struct Endpoint {
     pub node: Ipv4Addr,
     /// Service that the task belongs to, if any.
     pub service: Option<ServiceId>,
+    /// Number of the task's replica in its service, from 1. It is 0 if it is unknown, and without a service.
+    #[serde(default)]
+    pub slot: u32,
     /// Names of the task. The first is the answer to a reverse lookup.
     pub names: Vec<String>,
     /// Additional names of this task alone.
@@ -201,4 +204,13 @@ pub struct Service {
     /// An update replaces its tasks. TCP connections to `vip` wait instead of being refused.
     #[serde(skip)]
     pub is_being_replaced: bool,
+}
+
+impl Service {
+    /// Returns the name that Docker Compose gives to the container of a replica, such as `shop-redis-1`.
+    pub(crate) fn compose_name(&self, slot: u32) -> Option<String> {
+        let stack = self.stack.as_deref()?;
+        let short = self.names.first()?.strip_prefix(stack)?.strip_prefix('_')?;
+        (slot > 0).then(|| format!("{stack}-{short}-{slot}"))
+    }
 }

@@ -5,10 +5,13 @@
 //! matter. The names of a service lead to its ready tasks, or else to its starting ones, and a task is among the addresses of
 //! its own service. The names of a task don't wait for readiness, because the members of a database need each other to become
 //! ready. Of several tasks with one name, those of the highest [`Rank`] answer.
+//!
+//! The only replica of a service gets its own address for the service's names. Programs such as Kafka listen at the address
+//! that such a name resolves to, which they can't do with a virtual one.
 
 use crate::{
-    ContainerLink, ContainerNet, Network, NetworkId, Segment, Service, Stage, TaskNet, View,
-    plan::ipv6_of,
+    ContainerLink, ContainerNet, Network, NetworkId, Segment, Service, ServiceId, Stage, TaskNet,
+    View, plan::ipv6_of,
 };
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
@@ -34,6 +37,18 @@ struct NameOwner {
     stack: Option<String>,
     rank: Rank,
     addrs: Vec<Ipv4Addr>,
+    /// Tasks that get their own address in place of `addrs`.
+    sole_replica: Vec<Ipv4Addr>,
+}
+
+impl NameOwner {
+    /// Returns the addresses for the task with the address `client`.
+    fn addrs_for(&self, client: Ipv4Addr) -> Vec<Ipv4Addr> {
+        if self.sole_replica.contains(&client) {
+            return vec![client];
+        }
+        self.addrs.clone()
+    }
 }
 
 /// Precedence of the owners of a name, the lowest first.
@@ -43,7 +58,7 @@ enum Rank {
     Former,
     Preparing,
     Starting,
-    /// The host name of a ready task.
+    /// The host name of a ready task, or the name that Compose gives it.
     Hostname,
     /// A service, or another name of a ready endpoint.
     Ready,
@@ -86,6 +101,7 @@ impl NetZone {
         };
         let mut backends = network.backends();
         let mut hostnames = BTreeSet::new();
+        let mut sole_replicas = sole_replicas(network);
         for endpoint in network.endpoints.values() {
             let first = || Some(format!("{}.{}", endpoint.names.first()?, network.name));
             zone.reverse.extend(
@@ -115,6 +131,9 @@ impl NetZone {
             for name in BTreeSet::from_iter(endpoint.names.iter().chain(&endpoint.aliases)) {
                 zone.add(name, stack, rank, &[endpoint.addr]);
             }
+            if let Some(name) = service.and_then(|service| service.compose_name(endpoint.slot)) {
+                zone.add(&name, stack, rank.min(Rank::Hostname), &[endpoint.addr]);
+            }
             if let Some(name) = &endpoint.hostname {
                 zone.add(name, stack, rank.min(Rank::Hostname), &[endpoint.addr]);
                 hostnames.insert((endpoint.service.as_ref(), name));
@@ -124,12 +143,16 @@ impl NetZone {
             let tasks = backends.remove(id).unwrap_or_default();
             let stack = service.stack.as_deref();
             let names: BTreeSet<_> = service.names.iter().collect();
+            let owner = NameOwner {
+                stack: service.stack.clone(),
+                rank: Rank::Ready,
+                addrs: service.vip.map_or_else(|| tasks.clone(), |vip| vec![vip]),
+                sole_replica: sole_replicas.remove(id).unwrap_or_default(),
+            };
             for name in names {
-                match &service.vip {
-                    // A Compose file gives a service its host name as an alias too, for the nodes of earlier releases.
-                    _ if hostnames.contains(&(Some(id), name)) && !is_own_name(service, name) => {}
-                    Some(vip) => zone.add(name, stack, Rank::Ready, &[*vip]),
-                    None => zone.add(name, stack, Rank::Ready, &tasks),
+                // A Compose file gives a service its host name as an alias too, for the nodes of earlier releases.
+                if !hostnames.contains(&(Some(id), name)) || is_own_name(service, name) {
+                    zone.owners(name).push(owner.clone());
                 }
                 zone.add(&format!("tasks.{name}"), stack, Rank::Ready, &tasks);
             }
@@ -164,12 +187,16 @@ impl NetZone {
         lazy(|| zone)
     }
 
+    fn owners(&mut self, name: &str) -> &mut Vec<NameOwner> {
+        self.names.entry(name.to_ascii_lowercase()).or_default()
+    }
+
     fn add(&mut self, name: &str, stack: Option<&str>, rank: Rank, addrs: &[Ipv4Addr]) {
-        let owners = self.names.entry(name.to_ascii_lowercase()).or_default();
-        owners.push(NameOwner {
+        self.owners(name).push(NameOwner {
             stack: stack.map(str::to_owned),
             rank,
             addrs: addrs.to_vec(),
+            sole_replica: Vec::new(),
         });
     }
 
@@ -199,13 +226,29 @@ impl NetZone {
         let highest = owners().map(|owner| owner.rank).max()?;
         let mut addrs: Vec<_> = owners()
             .filter(|owner| owner.rank == highest)
-            .flat_map(|owner| owner.addrs.iter().copied())
+            .flat_map(|owner| owner.addrs_for(client))
             .collect();
         addrs.extend(self.lists_own_tasks(name, client).then_some(client));
         addrs.sort_unstable();
         addrs.dedup();
         Some(addrs)
     }
+}
+
+/// Returns the addresses of the services whose tasks all have one slot. During an update, such a service has two tasks.
+fn sole_replicas(network: &Network) -> BTreeMap<&ServiceId, Vec<Ipv4Addr>> {
+    let mut services: BTreeMap<&ServiceId, BTreeMap<u32, Vec<Ipv4Addr>>> = BTreeMap::new();
+    for endpoint in network.endpoints.values() {
+        if let Some(service) = &endpoint.service {
+            let slots = services.entry(service).or_default();
+            slots.entry(endpoint.slot).or_default().push(endpoint.addr);
+        }
+    }
+    services
+        .into_iter()
+        .filter(|(_, slots)| slots.len() == 1)
+        .filter_map(|(service, mut slots)| Some((service, slots.pop_first()?.1)))
+        .collect()
 }
 
 /// Returns true for the name of a service, with or without that of its stack.
@@ -256,13 +299,16 @@ impl Client {
     /// Creates the client for a task. Takes the task's stack from `view`.
     #[must_use]
     pub fn new(task: &TaskNet, view: &View) -> Self {
-        let stack = task.networks.iter().find_map(|attachment| {
+        let replica = task.networks.iter().find_map(|attachment| {
             let network = view.networks.get(&attachment.network)?;
-            let service = network.endpoints.get(&task.id)?.service.as_ref()?;
-            network.services.get(service)?.stack.clone()
+            let endpoint = network.endpoints.get(&task.id)?;
+            let service = network.services.get(endpoint.service.as_ref()?)?;
+            Some((service, endpoint.slot))
         });
+        let stack = replica.and_then(|(service, _)| service.stack.clone());
+        let compose_name = replica.and_then(|(service, slot)| service.compose_name(slot));
         let lower = |name: &String| name.to_ascii_lowercase();
-        let mut own: BTreeSet<_> = task.names.iter().map(lower).collect();
+        let mut own: BTreeSet<_> = task.names.iter().chain(&compose_name).map(lower).collect();
         own.insert(lower(&task.hostname));
         own.insert(task.id.as_str().to_ascii_lowercase());
         own.remove("");

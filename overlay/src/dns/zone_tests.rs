@@ -21,6 +21,7 @@ fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Arc<Endpoint>) {
         addr: ip(last),
         node: Ipv4Addr::LOCALHOST,
         service: Some(ServiceId::new(service).unwrap()),
+        slot: last.into(),
         names: vec![
             format!("{service}.{last}"),
             format!("{service}.{last}.{id}"),
@@ -146,7 +147,7 @@ fn names_resolve_as_in_swarm() {
         (3, "alias2", Some(&[2])),
         // Two stacks have this name. A client of either gets its own stack's, any other client both.
         (3, "redis", Some(&[101])),
-        (2, "redis", Some(&[102])),
+        (2, "redis", Some(&[2])),
         (9, "redis", Some(&[101, 102])),
         // A task that isn't ready has only its own names.
         (3, "shop_web.5", Some(&[5])),
@@ -250,5 +251,46 @@ fn a_host_name_leads_to_its_best_task_and_back() {
     assert_eq!(
         found("web", &[(7, true, Started)]),
         Lookup::Addresses(vec![ip(3), ip(4)])
+    );
+}
+
+/// Returns the answer to a task after `shop_redis` has got the further task 7 in this slot.
+fn ask_beside(slot: u32, last: u8, name: &str) -> Lookup {
+    let mut view = view();
+    let (id, known) = endpoint(7, "shop_redis", false);
+    let task = Endpoint {
+        slot,
+        stage: crate::Stage::Starting,
+        ..Endpoint::clone(&known)
+    };
+    let network = Arc::make_mut(view.networks.values_mut().next().unwrap());
+    network.endpoints.insert(id, task.into());
+    client(last).forward(&zones(&view, None), name)
+}
+
+#[test]
+fn only_a_sole_replica_gets_its_own_address_for_its_service() {
+    for name in ["redis", "shop_redis", "redis.demo"] {
+        assert_eq!(ask(1, name), Some(vec![1]), "{name}");
+    }
+    // Task 7 replaces task 1, or is a second replica.
+    for (slot, client, expected) in [(1, 1, 1), (1, 7, 7), (1, 3, 101), (2, 1, 101), (2, 7, 101)] {
+        assert_eq!(
+            ask_beside(slot, client, "shop_redis"),
+            Lookup::Addresses(vec![ip(expected)]),
+            "task {client} with slot {slot}"
+        );
+    }
+}
+
+#[test]
+fn a_task_has_the_name_of_its_container_under_compose() {
+    assert_eq!(ask(3, "shop-redis-1"), Some(vec![1]));
+    assert_eq!(ask(1, "Shop-Web-4.demo"), Some(vec![4]));
+    assert_eq!(ask(3, "shop-redis-2"), None);
+    // The name stays with the ready task until its successor is ready.
+    assert_eq!(
+        ask_beside(1, 3, "shop-redis-1"),
+        Lookup::Addresses(vec![ip(1)])
     );
 }

@@ -59,6 +59,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                         addr: Ipv4Addr::new(10, 0, n, *last),
                         node: Ipv4Addr::new(192, 168, 0, *node),
                         service: Some(service.clone()),
+                        slot: (*last).into(),
                         names: Vec::new(),
                         aliases: Vec::new(),
                         hostname: None,

@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo tour images test test-lab test-apps test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-lab test-apps compare test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -72,6 +72,13 @@ test-apps: ## Take the applications in docs/examples through good and bad releas
 	@tests/images/build-apps
 	$(OUT)/debug/apps $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
 
+compare: ## Run Compose projects under Docker and here, and record Docker's answers (root); FILTER=text chooses, PROGRAMS=DIR tests another build, RECORDED=1 skips Docker
+	@tests/setup/deps compare
+	@tests/setup/programs --bin=compare
+	@$(if $(RECORDED),,tests/setup/newest-docker && tests/setup/docker-plugins)
+	@images=$$($(OUT)/debug/compare --images $(FILTER)) && tests/images/build-apps $$images
+	$(OUT)/debug/compare $(if $(RECORDED),--recorded) $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
+
 test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
 	@tests/setup/deps test-lab
 	@tests/setup/programs --test=e2e
@@ -105,7 +112,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
 release-check: ## Run all that a release needs, for several hours; skips the stages that this commit has passed (root)
-	@CARGO_INCREMENTAL=0 tests/release-check lint test test-lab demo tour test-apps test-long test-machines test-vm 'sim BUGS=1' fresh-seeds
+	@CARGO_INCREMENTAL=0 tests/release-check lint test test-lab demo tour test-apps test-long test-machines test-vm 'sim BUGS=1' fresh-seeds compare
 
 fresh-seeds: ## Run the simulator, the generated edits and releases, and the operator with seeds that no earlier run had (root)
 	$(MAKE) sim FROM=$$(date +%s)
@@ -186,6 +193,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deny tests/setup/* tests/run tests/record-release tests/release-check tests/demo.sh tests/tour.sh tests/images/{build*,functions.sh} tests/fuzz/run tests/vm/run \
 	        tests/vm/boot tests/vm/build-guest tests/vm/in-guest tests/vm/cluster/{run,in-guest,set-up} tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/guides/migrate/steps.sh vagrant/provision.sh .ci/run && \
+	    shellcheck tests/compare/shell/{run,*.sh} tests/compare/{cases,programs}/*/*.sh && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	tests/deny

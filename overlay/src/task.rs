@@ -86,7 +86,7 @@ pub struct Attached {
     /// holds them, queries stay queued when the daemon is down. Pass them to
     /// [`Overlay::adopt`](crate::Overlay::adopt).
     pub dns_fds: Vec<OwnedFd>,
-    /// Address of the task on this node's gateway bridge.
+    /// Address at which this node reaches the task. Only a task without networks has it on its `eth0`.
     pub gateway_addr: Ipv4Addr,
     /// Address of this node on the gateway bridge, at which the task reaches it.
     pub host_addr: Ipv4Addr,

@@ -41,6 +41,11 @@ fn detach_removes_all_state() {
         node.attach(task);
     }
     assert_ne!(node.listing(), before);
+    let network = Ns::open(&node.netns_dir().join("n-4097")).unwrap();
+    for task in &tasks[1..] {
+        node.detach(task);
+    }
+    assert_eq!(run_in(&network, "nft list tables").lines().count(), 1);
     for task in &tasks {
         node.detach(task);
         node.detach(task);

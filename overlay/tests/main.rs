@@ -6,6 +6,7 @@ mod encryption;
 mod figures;
 mod host;
 mod ingress;
+mod interfaces;
 mod lab;
 mod lifecycle;
 mod names;

@@ -1,9 +1,9 @@
 //! Changes links, addresses, routes and neighbours. Each function sends one or a few netlink messages.
 
-use super::{netns::Ns, rtnl::Rtnl, sysctl::set_sysctl};
+use super::{blocking::blocking, netns::Ns, rtnl::Rtnl, sysctl::set_sysctl};
 use crate::{
     Error, Result,
-    plan::{BRIDGE, LinkState, Mac, VXLAN, Vxlan},
+    plan::{BRIDGE, LinkState, Mac, VXLAN, Vxlan, peer_mac},
 };
 use futures_util::TryStreamExt;
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -21,6 +21,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
     os::fd::{AsFd, AsRawFd},
 };
+use tokio::runtime;
 
 /// Returns true if `error` is this errno from the kernel.
 pub(super) fn is_errno(error: &rtnetlink::Error, errno: i32) -> bool {
@@ -45,7 +46,11 @@ pub async fn link_exists(rtnl: &Rtnl, name: &str) -> Result<bool> {
     Ok(find(rtnl, name).await?.is_some())
 }
 
-pub(super) async fn index(rtnl: &Rtnl, name: &str) -> Result<u32> {
+/// Returns the index of a link.
+///
+/// # Errors
+/// If there is no such link.
+pub async fn index(rtnl: &Rtnl, name: &str) -> Result<u32> {
     find(rtnl, name).await?.ok_or_else(|| Error::Io {
         action: format!("looking up link {name}"),
         source: std::io::ErrorKind::NotFound.into(),
@@ -80,6 +85,25 @@ pub async fn delete_link(rtnl: &Rtnl, name: &str) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Deletes a link in `ns` on a thread and a connection of its own. The kernel needs some ten milliseconds for a deletion,
+/// and several can share that wait.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn delete_link_in_parallel(ns: &Ns, name: &str) -> Result<()> {
+    let ns = ns.clone();
+    let name = name.to_owned();
+    blocking(move || {
+        ns.run(|| {
+            let rt = runtime::Builder::new_current_thread().enable_io().build();
+            let rt = rt.map_err(Error::io("starting a runtime"))?;
+            let rtnl = Rtnl::open_here(rt.handle())?;
+            rt.block_on(delete_link(&rtnl, &name))
+        })
+    })
+    .await
 }
 
 /// Creates the bridge of a network's namespace, or brings it up.
@@ -149,9 +173,7 @@ pub async fn join_bridge(rtnl: &Rtnl, name: &str, bridge: &str) -> Result<()> {
 /// # Errors
 /// The kernel's refusal.
 pub async fn route_veth(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) -> Result<()> {
-    let index = index(rtnl, name).await?;
-    let up = LinkUnspec::new_with_index(index).up().build();
-    set(rtnl, &format!("bringing up {name}"), up).await?;
+    let index = bring_up(rtnl, name).await?;
     let mut request = rtnl.address().add(index, own.into(), 32).replace();
     request.message_mut().attributes = vec![
         AddressAttribute::Local(own.into()),
@@ -279,11 +301,9 @@ fn veth(bridge: Option<u32>, ns: &Ns, name: &str, link: &LinkState) -> LinkMessa
         .setns_by_fd(ns.as_fd().as_raw_fd())
         .build();
     // udev replaces a random address a moment later, when the task may have cached it. It leaves a given one alone.
-    let mut peer_mac = link.mac;
-    peer_mac[0] ^= 0xfc;
     let other = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
         .name(link.peer.as_str())
-        .address(peer_mac.to_vec())
+        .address(peer_mac(link.mac).to_vec())
         .mtu(link.mtu)
         .set_info_data(InfoData::Veth(InfoVeth::Peer(own)))
         .up();
@@ -293,14 +313,23 @@ fn veth(bridge: Option<u32>, ns: &Ns, name: &str, link: &LinkState) -> LinkMessa
     }
 }
 
+/// Brings a link up and returns its index.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn bring_up(rtnl: &Rtnl, name: &str) -> Result<u32> {
+    let index = index(rtnl, name).await?;
+    let up = LinkUnspec::new_with_index(index).up().build();
+    set(rtnl, &format!("bringing up {name}"), up).await?;
+    Ok(index)
+}
+
 /// Brings a link up and sets its address.
 ///
 /// # Errors
 /// The kernel's refusal.
 pub async fn set_addr(rtnl: &Rtnl, name: &str, addr: Ipv4Net) -> Result<()> {
-    let index = index(rtnl, name).await?;
-    let up = LinkUnspec::new_with_index(index).up().build();
-    set(rtnl, &format!("bringing up {name}"), up).await?;
+    let index = bring_up(rtnl, name).await?;
     add_addr(rtnl, index, name, addr).await
 }
 
@@ -311,28 +340,6 @@ async fn add_addr(rtnl: &Rtnl, index: u32, name: &str, addr: Ipv4Net) -> Result<
         .execute()
         .await
         .map_err(Error::netlink(format!("setting address {addr} on {name}")))
-}
-
-/// Sets a task's default route through its link `name`. Marks the next hop as on the link, because the link's address
-/// is a host address (/32).
-///
-/// # Errors
-/// The kernel's refusal.
-pub async fn set_gateway_route(rtnl: &Rtnl, name: &str, via: Ipv4Addr) -> Result<()> {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
-        .gateway(via)
-        .output_interface(index(rtnl, name).await?)
-        .scope(RouteScope::Universe)
-        .onlink()
-        .build();
-    rtnl.route()
-        .add(route)
-        .replace()
-        .execute()
-        .await
-        .map_err(Error::netlink(format!(
-            "setting the default route to {via}"
-        )))
 }
 
 /// Adds (`present`) or deletes the forwarding entry of a MAC address on the VXLAN link `name`.

@@ -4,6 +4,7 @@ mod async_fd;
 mod blocking;
 mod container_netns;
 mod deletions;
+mod features;
 mod firewall;
 mod host_thread;
 mod ingress_link;
@@ -21,6 +22,7 @@ mod receive_offload;
 mod resolver_sockets;
 mod rtnl;
 mod sysctl;
+mod task_routes;
 mod tunnel;
 mod uplink;
 
@@ -28,13 +30,14 @@ pub(crate) use async_fd::register;
 pub(crate) use blocking::blocking;
 pub(crate) use container_netns::configure_container_netns;
 pub(crate) use deletions::{Deleted, Deletions};
+pub use features::kernel_features;
 pub use firewall::{examine_firewalls, open_firewalls, restore_firewalls};
 pub use host_thread::HostThread;
 pub use ingress_link::{create_ingress_link, delete_ingress_link, set_ingress_nodes};
 pub use link::{
-    create_bridge, create_gateway, create_link, create_vxlan, delete_link, join_bridge,
-    link_exists, restore_route, route_veth, set_addr, set_fdb, set_gateway_route, set_mtu,
-    set_neigh,
+    bring_up, create_bridge, create_gateway, create_link, create_vxlan, delete_link,
+    delete_link_in_parallel, index as link_index, join_bridge, link_exists, restore_route,
+    route_veth, set_addr, set_fdb, set_mtu, set_neigh,
 };
 pub use local_bridge::{
     add_link_local, announce_mac, create_local_bridge, enable_hairpin, local_link_names,
@@ -42,7 +45,7 @@ pub use local_bridge::{
 pub use loopback::loopback_up;
 pub use netns::{Ns, mounted_ids};
 pub use nftables::{
-    GuardTables, HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules,
+    GuardTables, HostTable, IngressTable, IpForwarding, NftSocket, Port, TABLE, has_local_rules,
     set_local_rules,
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
@@ -57,6 +60,7 @@ pub(crate) use receive_offload::merge_segments;
 pub use resolver_sockets::{RESOLVER, ResolverSockets};
 pub use rtnl::Rtnl;
 pub use sysctl::set_sysctl;
+pub use task_routes::{set_gateway_route, share_first_link};
 pub use tunnel::{
     Backend, KeyPair, PublicKey, Tunnel, TunnelSettings, find_backend, parse_public_key,
     show_public_key,

@@ -4,8 +4,8 @@ use super::{link, rtnl::Rtnl};
 use crate::{
     Error, Result,
     plan::{
-        BRIDGE, GATEWAY_BRIDGE, HOST_VETH_PREFIX, HostState, INGRESS_IF, LinkState, Mac,
-        NetworkState, TaskNetState, VXLAN, Vxlan,
+        BRIDGE, FIRST_IF, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, HOST_VETH_PREFIX, HostState,
+        INGRESS_IF, LinkState, Mac, NetworkState, SharedLink, TaskNetState, VXLAN, Vxlan,
     },
 };
 use futures_util::TryStreamExt;
@@ -15,7 +15,7 @@ use netlink_packet_route::{
     address::AddressAttribute,
     link::{InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage},
     neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourState},
-    route::{RouteAddress, RouteAttribute, RouteType},
+    route::{RouteAddress, RouteAttribute, RouteHeader, RouteMetric, RouteType},
 };
 use rtnetlink::RouteMessageBuilder;
 use std::{
@@ -154,6 +154,8 @@ struct Route {
     to: Ipv4Net,
     via: Option<Ipv4Addr>,
     out: Option<u32>,
+    mtu: Option<u32>,
+    is_in_main_table: bool,
 }
 
 async fn routes(rtnl: &Rtnl) -> Result<Vec<Route>> {
@@ -172,8 +174,10 @@ async fn routes(rtnl: &Rtnl) -> Result<Vec<Route>> {
             continue;
         }
         let (mut to, mut via, mut out) = (Ipv4Addr::UNSPECIFIED, None, None);
+        let mut mtu = None;
         for attribute in &message.attributes {
             match attribute {
+                RouteAttribute::Metrics(metrics) => mtu = metrics.iter().find_map(as_mtu),
                 RouteAttribute::Destination(RouteAddress::Inet(addr)) => to = *addr,
                 RouteAttribute::Gateway(RouteAddress::Inet(addr)) => via = Some(*addr),
                 RouteAttribute::Oif(index) => out = Some(*index),
@@ -181,10 +185,23 @@ async fn routes(rtnl: &Rtnl) -> Result<Vec<Route>> {
             }
         }
         if let Ok(to) = Ipv4Net::new(to, header.destination_prefix_length) {
-            found.push(Route { to, via, out });
+            found.push(Route {
+                to,
+                via,
+                out,
+                mtu,
+                is_in_main_table: header.table == RouteHeader::RT_TABLE_MAIN,
+            });
         }
     }
     Ok(found)
+}
+
+fn as_mtu(metric: &RouteMetric) -> Option<u32> {
+    match metric {
+        RouteMetric::Mtu(mtu) => Some(*mtu),
+        _ => None,
+    }
 }
 
 /// Returns the host's routes, without those of the overlay's own links.
@@ -264,7 +281,7 @@ pub async fn read_network(rtnl: &Rtnl) -> Result<NetworkState> {
         bridge: bridge.is_some_and(|bridge| bridge.up),
         ports: links
             .iter()
-            .filter(|l| l.kind == Some(InfoKind::Veth))
+            .filter(|l| l.kind == Some(InfoKind::Veth) && !l.name.starts_with(GATEWAY_PORT_PREFIX))
             .map(|l| (l.name.clone(), l.is_port_of(index)))
             .collect(),
         ..NetworkState::default()
@@ -357,7 +374,7 @@ pub(super) async fn read_neigh(
 }
 
 /// Reads a task's namespace. Covers only the links in `desired`, because a container may create its own. Doesn't read
-/// virtual addresses, and assumes that each link's other end is the desired one.
+/// virtual addresses, and assumes that everything outside the namespace is as desired.
 ///
 /// # Errors
 /// If netlink fails.
@@ -380,12 +397,25 @@ pub async fn read_task(rtnl: &Rtnl, desired: &TaskNetState) -> Result<TaskNetSta
             },
         );
     }
-    state.gateway = routes(rtnl)
-        .await?
-        .into_iter()
-        .find_map(|route| (route.to.prefix_len() == 0).then_some(route.via))
-        .flatten();
+    let mut routes = routes(rtnl).await?;
+    routes.retain(|route| route.is_in_main_table);
+    let default = routes.iter().find(|route| route.to.prefix_len() == 0);
+    state.gateway = default.and_then(|route| route.via);
+    let shared = desired.shared_link.clone();
+    state.shared_link = shared.filter(|shared| has_subnet_route(shared, &links, &routes));
     Ok(state)
+}
+
+/// Returns true if a task's route to its first network has the right MTU.
+fn has_subnet_route(shared: &SharedLink, links: &[Link], routes: &[Route]) -> bool {
+    let Some(link) = links.iter().find(|link| link.name == FIRST_IF) else {
+        return false;
+    };
+    routes.iter().any(|route| {
+        route.to == shared.inner.trunc()
+            && route.out == Some(link.index)
+            && route.mtu == shared.route_mtu(link.mtu)
+    })
 }
 
 /// Returns the first IPv4 address of a link.

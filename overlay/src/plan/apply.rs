@@ -115,7 +115,14 @@ fn apply_task(id: &TaskId, op: &TaskOp, state: &mut NodeState) {
                 link.mtu = wanted.mtu;
             }
         }
-        TaskOp::SetGateway(via) => task.gateway = Some(*via),
+        TaskOp::ShareLink(shared) => {
+            task.shared_link = Some(shared.clone());
+            state
+                .host
+                .veths
+                .insert(shared.host_veth.clone(), Some(shared.outer));
+        }
+        TaskOp::SetGateway(_, via) => task.gateway = Some(*via),
         TaskOp::Vips(change) => {
             task.ipv6 = change.ipv6;
             let table = Arc::make_mut(task.vips.get_or_insert_default());

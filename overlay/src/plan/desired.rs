@@ -3,7 +3,8 @@
 use super::{
     gateway::gateway_of,
     ipv6::{MTU_MIN, ipv6_of},
-    names::{GATEWAY_IF, host_veth, mac_of, network_port},
+    names::{FIRST_IF, GATEWAY_IF, gateway_port, host_veth, mac_of, network_port},
+    shared_link::SharedLink,
     state::{
         HostRules, HostState, LinkState, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
     },
@@ -28,6 +29,15 @@ const TCP_OVERHEAD: u32 = 40;
 /// MTU of Ethernet in bytes, which clients of published ports assume.
 const ETHERNET_MTU: u32 = 1500;
 
+/// Features that not every supported kernel has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KernelFeatures {
+    /// True if the kernel has IPv6.
+    pub has_ipv6: bool,
+    /// True if the kernel accepts the rules of a [`SharedLink`].
+    pub can_share_link: bool,
+}
+
 /// Settings of the node that the desired state depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeParams {
@@ -43,8 +53,8 @@ pub struct NodeParams {
     pub underlay_mtu: u32,
     /// Subnet of the gateway bridge.
     pub pool: Ipv4Net,
-    /// True if this node's kernel has IPv6.
-    pub has_ipv6: bool,
+    /// Features of this node's kernel.
+    pub kernel: KernelFeatures,
     /// True if all networks and published ports use the tunnel.
     pub encrypts_all: bool,
 }
@@ -124,7 +134,7 @@ impl NodeParams {
     /// Returns the IPv6 subnet of a network, unless its requested MTU is too small for IPv6.
     #[must_use]
     pub fn ipv6_subnet(&self, network: &Network) -> Option<Ipv6Net> {
-        let is_possible = self.has_ipv6 && network.mtu.is_none_or(|mtu| mtu >= MTU_MIN);
+        let is_possible = self.kernel.has_ipv6 && network.mtu.is_none_or(|mtu| mtu >= MTU_MIN);
         network.subnet6.filter(|_| is_possible)
     }
 
@@ -158,6 +168,13 @@ impl NodeParams {
         let allowed = self.unfragmented_mtu(network).max(needed);
         network.mtu.map_or(allowed, |mtu| mtu.min(allowed))
     }
+
+    /// Returns the MTU in bytes of a task's link to both a network and the outside. Packets from the outside may be larger
+    /// than the network's, and a link drops those above its MTU.
+    fn shared_mtu(&self, network: &Network) -> u32 {
+        let outside = network.mtu.unwrap_or(u32::MAX).min(self.uplink_mtu);
+        outside.max(self.network_mtu(network))
+    }
 }
 
 /// A task of this node.
@@ -167,6 +184,8 @@ pub struct LocalTask {
     pub net: Arc<TaskNet>,
     /// Address on the gateway bridge.
     pub gateway_addr: Ipv4Addr,
+    /// True if the task reaches the host through [`GATEWAY_IF`]. It never changes, because programs may have read the name.
+    pub has_gateway_if: bool,
     /// Set once the task's namespace is complete. Until then, the task only keeps its networks in use and its links
     /// from being removed as leftovers.
     pub attached: bool,
@@ -322,27 +341,63 @@ fn task_state(
         vips: Some(vips),
         ..TaskNetState::default()
     };
-    state.links.insert(
-        GATEWAY_IF.to_owned(),
-        LinkState {
-            peer_ns: PeerNs::Host,
-            peer: host_veth(&task.id),
-            mac: mac_of(local.gateway_addr),
-            mtu: params.uplink_mtu,
-            // A host address (/32): the task reaches everything else, other tasks included, through the host.
-            addr: Ipv4Net::new(local.gateway_addr, 32).ok(),
-            addr6: None,
-        },
-    );
+    if local.has_gateway_if {
+        state
+            .links
+            .insert(GATEWAY_IF.to_owned(), host_link(params, local));
+    } else if task.networks.is_empty() {
+        state
+            .links
+            .insert(FIRST_IF.to_owned(), host_link(params, local));
+    }
     for (index, attachment) in task.networks.iter().enumerate() {
         let Some(network) = view.networks.get(&attachment.network) else {
             continue;
         };
-        let link = network_link(params, network, &task.id, attachment.addr);
+        let mut link = network_link(params, network, &task.id, attachment.addr);
+        if index == 0 && !local.has_gateway_if {
+            link.mtu = params.shared_mtu(network);
+            state.shared_link = link
+                .addr
+                .map(|inner| shared_link(params, network, local, inner));
+        }
         state.ipv6 |= link.addr6.is_some();
         state.links.insert(format!("eth{index}"), link);
     }
     state
+}
+
+fn host_link(params: &NodeParams, local: &LocalTask) -> LinkState {
+    LinkState {
+        peer_ns: PeerNs::Host,
+        peer: host_veth(&local.net.id),
+        mac: mac_of(local.gateway_addr),
+        mtu: params.uplink_mtu,
+        // A host address (/32): the task reaches everything else, other tasks included, through the host.
+        addr: Ipv4Net::new(local.gateway_addr, 32).ok(),
+        addr6: None,
+    }
+}
+
+fn shared_link(
+    params: &NodeParams,
+    network: &Network,
+    local: &LocalTask,
+    inner: Ipv4Net,
+) -> SharedLink {
+    let id = &local.net.id;
+    SharedLink {
+        vni: network.vni,
+        port: network_port(id),
+        gateway_port: gateway_port(id),
+        host_veth: host_veth(id),
+        inner,
+        subnet6: params.ipv6_subnet(network),
+        outer: local.gateway_addr,
+        gateway: gateway_of(params.pool),
+        mtu: params.shared_mtu(network),
+        network_mtu: params.network_mtu(network),
+    }
 }
 
 fn network_link(params: &NodeParams, network: &Network, id: &TaskId, addr: Ipv4Addr) -> LinkState {

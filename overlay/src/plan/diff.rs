@@ -1,6 +1,7 @@
 //! Changes from the actual to the desired state, in an order in which each can succeed.
 
 use super::{
+    shared_link::SharedLink,
     state::{
         HostRules, HostState, LinkState, Mac, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
     },
@@ -80,8 +81,10 @@ pub enum TaskOp {
     SetAddr(String, Ipv4Net),
     /// Set the MTU of both ends of a link.
     SetMtu(String, LinkState),
-    /// Set the default route.
-    SetGateway(Ipv4Addr),
+    /// Create or complete the way to the host through the first network's link.
+    ShareLink(SharedLink),
+    /// Set the default route through this link.
+    SetGateway(&'static str, Ipv4Addr),
     /// Change the virtual addresses.
     Vips(Arc<VipChange>),
 }
@@ -239,19 +242,20 @@ pub fn diff_task(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeStat
 fn diff_links(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) -> Vec<TaskOp> {
     let mut ops = Vec::new();
     let mut gateway = actual.gateway;
+    let mut shared_link = actual.shared_link.as_ref();
+    let uplink = desired.uplink();
     for (name, want) in &desired.links {
         let have = actual.links.get(name).filter(|have| {
             (&have.peer_ns, &have.peer, have.mac) == (&want.peer_ns, &want.peer, want.mac)
                 && peer_exists(want, peers)
         });
+        // The kernel deletes a link's routes with the link or its address, and when the link goes down.
+        if name == uplink && have.is_none_or(|have| have.addr != want.addr) {
+            gateway = None;
+            shared_link = None;
+        }
         match have {
-            None => {
-                ops.push(TaskOp::CreateLink(name.clone(), want.clone()));
-                // The default route was deleted with the old link.
-                if want.peer_ns == PeerNs::Host {
-                    gateway = None;
-                }
-            }
+            None => ops.push(TaskOp::CreateLink(name.clone(), want.clone())),
             Some(have) => {
                 if have.mtu != want.mtu {
                     ops.push(TaskOp::SetMtu(name.clone(), want.clone()));
@@ -260,17 +264,19 @@ fn diff_links(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) 
                     && have.addr != want.addr
                 {
                     ops.push(TaskOp::SetAddr(name.clone(), addr));
-                    if want.peer_ns == PeerNs::Host {
-                        gateway = None;
-                    }
                 }
             }
         }
     }
+    if let Some(want) = &desired.shared_link
+        && (shared_link != Some(want) || !peers.host.veths.contains_key(&want.host_veth))
+    {
+        ops.push(TaskOp::ShareLink(want.clone()));
+    }
     if let Some(via) = desired.gateway
         && gateway != desired.gateway
     {
-        ops.push(TaskOp::SetGateway(via));
+        ops.push(TaskOp::SetGateway(uplink, via));
     }
     ops
 }

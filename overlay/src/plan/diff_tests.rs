@@ -2,7 +2,7 @@ use super::*;
 use crate::{
     Attachment, Endpoint, Network, NetworkId, Protocol, PublishedPort, Service, ServiceId, TaskNet,
     View,
-    plan::{LocalTask, NodeParams, apply, desired, keep_inherited},
+    plan::{KernelFeatures, LocalTask, NodeParams, apply, desired, keep_inherited},
 };
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -15,7 +15,10 @@ const PARAMS: fn() -> NodeParams = || NodeParams {
     uplink_mtu: 1500,
     underlay_mtu: 1500,
     pool: "172.30.0.0/16".parse().unwrap(),
-    has_ipv6: true,
+    kernel: KernelFeatures {
+        has_ipv6: true,
+        can_share_link: true,
+    },
 };
 
 /// Input for a node's state. It draws from few ids, so that two states share objects and differ in their details.
@@ -88,6 +91,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
         .iter()
         .map(|(task, (gateway, publishes))| LocalTask {
             gateway_addr: Ipv4Addr::new(172, 30, 0, *gateway),
+            has_gateway_if: *task == 2,
             attached: true,
             net: Arc::new(TaskNet {
                 id: crate::TaskId::new(format!("t{task}")).unwrap(),
@@ -174,6 +178,9 @@ fn damage(state: &mut NodeState, seed: u32) {
         }
         if hit(16) {
             task.links.values_mut().for_each(|link| link.addr = None);
+        }
+        if hit(18) {
+            task.shared_link = None;
         }
         if hit(17) {
             task.links.values_mut().for_each(|link| link.mac = [0; 6]);

@@ -16,6 +16,7 @@ mod ipv6;
 mod local_rules;
 mod names;
 mod port_rule;
+mod shared_link;
 mod slots;
 mod state;
 mod successor;
@@ -24,8 +25,8 @@ mod vips;
 
 pub use apply::apply;
 pub use desired::{
-    LocalTask, NodeParams, WIREGUARD_OVERHEAD, add_guest, add_proxy, desired, is_internal,
-    keep_inherited,
+    KernelFeatures, LocalTask, NodeParams, WIREGUARD_OVERHEAD, add_guest, add_proxy, desired,
+    is_internal, keep_inherited,
 };
 pub use diff::{NetworkOp, Op, TaskOp, diff, diff_network, diff_task};
 pub use firewall::{
@@ -43,9 +44,11 @@ pub use ingress::{
 pub use ipv6::ipv6_of;
 pub use local_rules::{LOCAL_PREFIX, LOCAL_TABLE, LocalRules, local_bridge, local_veth};
 pub use names::{
-    BRIDGE, GATEWAY_BRIDGE, GATEWAY_IF, HOST_VETH_PREFIX, VXLAN, host_veth, mac_of, network_port,
+    BRIDGE, FIRST_IF, GATEWAY_BRIDGE, GATEWAY_IF, GATEWAY_PORT_PREFIX, HOST_VETH_PREFIX, VXLAN,
+    host_veth, mac_of, network_port, peer_mac,
 };
 pub use port_rule::PortRule;
+pub use shared_link::SharedLink;
 pub use slots::EndpointChange;
 pub use state::{
     HostRules, HostState, LinkState, Mac, NetworkState, NodeState, PeerNs, PublishedPorts,

@@ -8,8 +8,13 @@ use std::net::Ipv4Addr;
 /// own, so tasks can't reach each other through it, and a host that filters bridged packets (`br_netfilter`) doesn't
 /// affect them.
 pub const GATEWAY_BRIDGE: &str = "clgw0";
-/// Link from a task to the host, inside the task's namespace.
+/// Link of a task to its first network. Without a network, it leads to the host.
+pub const FIRST_IF: &str = "eth0";
+/// Link to the host of a task whose [`FIRST_IF`] doesn't lead there: an earlier release has started the task, or the kernel
+/// lacks a feature.
 pub const GATEWAY_IF: &str = "gw0";
+/// Name prefix of the tasks' links to the host, in the namespace of their first network.
+pub const GATEWAY_PORT_PREFIX: &str = "g-";
 /// Name prefix of the host's ends of gateway links; 12 characters follow. The gateway bridge's name also starts with
 /// it.
 pub const HOST_VETH_PREFIX: &str = "clg";
@@ -24,6 +29,18 @@ pub const VXLAN: &str = "vx0";
 pub fn mac_of(addr: Ipv4Addr) -> Mac {
     let [a, b, c, d] = addr.octets();
     [0x02, 0x42, a, b, c, d]
+}
+
+/// Returns the MAC address of a link's other end.
+#[must_use]
+pub fn peer_mac(mut mac: Mac) -> Mac {
+    mac[0] ^= 0xfc;
+    mac
+}
+
+/// Returns the name of a task's link to the host, in the namespace of its first network.
+pub(super) fn gateway_port(task: &TaskId) -> String {
+    format!("{GATEWAY_PORT_PREFIX}{}", digest(task.as_str(), 13))
 }
 
 /// Returns the name of the host's end of a task's gateway link. It has 15 characters, the kernel's limit.

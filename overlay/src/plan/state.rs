@@ -1,6 +1,10 @@
 //! Network state of a node, either desired or actual. Covers only the overlay's own objects.
 
-use super::vips::VipTable;
+use super::{
+    names::{FIRST_IF, GATEWAY_IF},
+    shared_link::SharedLink,
+    vips::VipTable,
+};
 use crate::{Protocol, TaskId};
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
@@ -127,9 +131,24 @@ pub struct TaskNetState {
     pub links: BTreeMap<String, LinkState>,
     /// Next hop of the default route.
     pub gateway: Option<Ipv4Addr>,
+    /// Way to the host through the first network's link. `None` if the task has a link to the host instead, or a part of
+    /// the way is missing.
+    pub shared_link: Option<SharedLink>,
     /// True if one of the networks has IPv6.
     pub ipv6: bool,
     /// Virtual addresses, shared by tasks of the same networks. `None` if the table is missing or changed by another
     /// program.
     pub vips: Option<Arc<VipTable>>,
+}
+
+impl TaskNetState {
+    /// Returns the name of the link with the default route.
+    #[must_use]
+    pub fn uplink(&self) -> &'static str {
+        if self.links.contains_key(GATEWAY_IF) {
+            GATEWAY_IF
+        } else {
+            FIRST_IF
+        }
+    }
 }

@@ -10,8 +10,8 @@ use super::{
 use crate::{
     Attached, Error, Protocol, Result, TaskId, TaskNet,
     dns::{server::Server, upstream::Forwarding, zone::Client},
-    linux::{Ns, PortReservation, Rtnl, address_of},
-    plan::{self, GATEWAY_IF, LocalTask, PeerNs},
+    linux::{Ns, PortReservation, Rtnl, address_of, link_exists},
+    plan::{self, FIRST_IF, GATEWAY_IF, LocalTask, PeerNs},
 };
 use std::{net::Ipv4Addr, os::fd::OwnedFd, sync::Arc};
 
@@ -43,12 +43,7 @@ impl State {
             return;
         }
         match self.reserve(&task, adopted.is_some()).await {
-            Ok((gateway_addr, reservations)) => {
-                let local = LocalTask {
-                    net: task,
-                    gateway_addr,
-                    attached: false,
-                };
+            Ok((local, reservations)) => {
                 let entry = TaskEntry {
                     local,
                     phase: Phase::Attaching(vec![reply]),
@@ -69,9 +64,9 @@ impl State {
     /// Validates a task, then reserves its gateway address and published ports. Reserves nothing on failure.
     async fn reserve(
         &mut self,
-        task: &TaskNet,
+        task: &Arc<TaskNet>,
         adopting: bool,
-    ) -> Result<(Ipv4Addr, Vec<PortReservation>)> {
+    ) -> Result<(LocalTask, Vec<PortReservation>)> {
         plan::validate_task(&self.view, task)?;
         self.follow_data_path().await?;
         for port in &task.ports {
@@ -108,12 +103,14 @@ impl State {
             });
         }
         let pool = self.context.params.pool;
-        let earlier_addr = match &existing {
-            Ok(ns) => address_of(&Rtnl::open(ns)?, GATEWAY_IF)
-                .await?
-                .map(|net| net.addr()),
-            Err(_) => None,
-        };
+        let mut has_gateway_if =
+            !self.context.params.kernel.can_share_link && !task.networks.is_empty();
+        let mut earlier_addr = None;
+        if let Ok(ns) = &existing {
+            let rtnl = Rtnl::open(ns)?;
+            has_gateway_if |= link_exists(&rtnl, GATEWAY_IF).await?;
+            earlier_addr = self.earlier_gateway_addr(task, &rtnl).await?;
+        }
         let taken = |addr: Ipv4Addr| self.locals().any(|local| local.gateway_addr == addr);
         let gateway_addr = match earlier_addr.filter(|addr| pool.contains(addr) && !taken(*addr)) {
             Some(addr) => addr,
@@ -136,7 +133,24 @@ impl State {
         }
         self.last_gateway_addr = gateway_addr;
         self.unclaimed_addrs.remove(&gateway_addr);
-        Ok((gateway_addr, reservations))
+        let local = LocalTask {
+            net: task.clone(),
+            gateway_addr,
+            has_gateway_if,
+            attached: false,
+        };
+        Ok((local, reservations))
+    }
+
+    /// Returns the gateway address that an earlier daemon has given to a task. `rtnl` is a connection to its namespace.
+    async fn earlier_gateway_addr(&self, task: &TaskNet, rtnl: &Rtnl) -> Result<Option<Ipv4Addr>> {
+        let mut own = address_of(rtnl, GATEWAY_IF).await?;
+        if own.is_none() && task.networks.is_empty() {
+            own = address_of(rtnl, FIRST_IF).await?;
+        }
+        // With a shared link, only the host has the address.
+        let routed = self.actual.host.veths.get(&plan::host_veth(&task.id));
+        Ok(own.map(|own| own.addr()).or(routed.copied().flatten()))
     }
 
     /// Returns the local task that publishes a port.
@@ -218,6 +232,10 @@ impl State {
                             network.ports.insert(link.peer.clone(), true);
                         }
                     }
+                }
+                if let Some(shared) = &state.shared_link {
+                    let veths = &mut self.actual.host.veths;
+                    veths.insert(shared.host_veth.clone(), Some(shared.outer));
                 }
                 self.actual.tasks.insert(id.clone(), state);
                 entry.ns = Some(built.ns);

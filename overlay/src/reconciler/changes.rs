@@ -3,6 +3,7 @@
 
 use super::{
     network_netns::NetworkNs,
+    shared_link::remove_port_rules,
     state::State,
     task_netns::{change_task, remove_task_netns, route_host_end},
 };
@@ -275,8 +276,12 @@ impl State {
         if let Err(e) = delete_link(&self.context.rtnl, &plan::host_veth(id)).await {
             errors.push(e);
         }
+        let port = plan::network_port(id);
         for network in self.networks.values() {
-            if let Err(e) = delete_link(&network.rtnl, &plan::network_port(id)).await {
+            if self.context.params.kernel.can_share_link {
+                errors.extend(remove_port_rules(network, &port).await.err());
+            }
+            if let Err(e) = delete_link(&network.rtnl, &port).await {
                 errors.push(e);
             }
         }

@@ -43,7 +43,13 @@ impl State {
 
     fn start_detach_job(&mut self, id: &TaskId) {
         self.remove_resolver(id);
-        let state = self.actual.tasks.remove(id).unwrap_or_default();
+        let mut state = self.actual.tasks.remove(id).unwrap_or_default();
+        // The link to the host doesn't end with the namespace, even if a resync has found it incomplete.
+        let desired = self
+            .tasks
+            .get(id)
+            .map(|entry| self.desired_task(&entry.local));
+        state.shared_link = desired.and_then(|desired| desired.shared_link);
         let Some(entry) = self.tasks.get_mut(id) else {
             return;
         };

@@ -26,7 +26,7 @@
 //! | `resync` | reads the actual state from the kernel |
 //! | `changes` | makes the changes that a diff lists |
 //! | `state`, `command`, `problems` | the data they share |
-//! | `task_netns`, `network_netns`, `context` | namespaces, and the node's settings |
+//! | `task_netns`, `shared_link`, `network_netns`, `context` | namespaces, and the node's settings |
 
 mod actor;
 mod attach;
@@ -47,6 +47,7 @@ mod reconcile;
 mod resync;
 mod route_ports;
 mod routes;
+mod shared_link;
 mod start;
 mod state;
 mod task_netns;

@@ -177,18 +177,18 @@ impl State {
             return Ok(());
         };
         ns.ensure_mounted(&self.context.task_path(id))?;
-        let state = read_task(&Rtnl::open(ns)?, desired).await?;
+        let mut state = read_task(&Rtnl::open(ns)?, desired).await?;
         // The rules aren't read back. While no other program has changed them, the last known ones are in place.
         let unchanged = nft.as_ref().is_some_and(|nft| nft.is_unchanged());
-        let vips = self
-            .actual
-            .tasks
-            .remove(id)
-            .and_then(|before| before.vips)
-            .filter(|_| unchanged);
-        self.actual
-            .tasks
-            .insert(id.clone(), TaskNetState { vips, ..state });
+        let before = self.actual.tasks.remove(id).unwrap_or_default();
+        if unchanged {
+            state.vips = before.vips;
+        }
+        if state.shared_link.is_some() {
+            // Its parts outside the task's namespace are as they were last set.
+            state.shared_link = before.shared_link;
+        }
+        self.actual.tasks.insert(id.clone(), state);
         Ok(())
     }
 

@@ -83,7 +83,9 @@ impl State {
     /// Adds the listeners that `entries` lacks, as far as their ports are free.
     pub async fn open_route_ports(&mut self, entries: &mut Entries, ports: &BTreeSet<u16>) {
         for addr in ports.iter().flat_map(|port| addresses(*port)) {
-            if entries.contains_key(&key(addr)) || addr.is_ipv6() && !self.context.params.has_ipv6 {
+            if entries.contains_key(&key(addr))
+                || addr.is_ipv6() && !self.context.params.kernel.has_ipv6
+            {
                 continue;
             }
             let known = self.routes.ports.taken.remove(&addr);
@@ -121,7 +123,7 @@ impl State {
         for port in ports {
             for addr in addresses(port) {
                 if entries.contains_key(&key(addr))
-                    || addr.is_ipv6() && !self.context.params.has_ipv6
+                    || addr.is_ipv6() && !self.context.params.kernel.has_ipv6
                 {
                     continue;
                 }

@@ -13,10 +13,10 @@ use crate::{
     dns::{server::Shared, upstream::Upstream, zone::Zones},
     linux::{
         HostTable, HostThread, IngressTable, IpForwarding, Ns, Rtnl, address_of, blocking,
-        host_routes, mounted_ids, probe, read_host_links,
+        host_routes, kernel_features, mounted_ids, probe, read_host_links,
     },
     network_companion::{NetworkCompanion, saved_names},
-    plan::{self, GATEWAY_BRIDGE, GATEWAY_IF, NodeParams, NodeState},
+    plan::{self, FIRST_IF, GATEWAY_BRIDGE, GATEWAY_IF, NodeParams, NodeState},
 };
 use arc_swap::ArcSwap;
 use ipnet::Ipv4Net;
@@ -24,7 +24,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     net::Ipv4Addr,
-    path::Path,
     sync::{Arc, Mutex},
 };
 use tokio::{sync::watch, task::JoinSet, time::Instant};
@@ -61,7 +60,7 @@ impl State {
             uplink_mtu: underlay_mtu,
             underlay_mtu,
             pool,
-            has_ipv6: Path::new("/proc/sys/net/ipv6").exists(),
+            kernel: blocking(kernel_features).await?,
             encrypts_all: false,
         };
         if let Some(local) = &local {
@@ -156,17 +155,20 @@ async fn gateway_pool(config: &Config, rtnl: &Rtnl) -> Result<Ipv4Net> {
     }
 }
 
-/// Returns the gateway addresses of tasks' namespaces that an earlier daemon left.
+/// Returns the gateway addresses of the tasks that an earlier daemon left.
 async fn unclaimed_addrs(context: &Context) -> Result<BTreeSet<Ipv4Addr>> {
-    let mut addrs = BTreeSet::new();
+    let veths = read_host_links(&context.rtnl).await?.veths;
+    let mut addrs: BTreeSet<Ipv4Addr> = veths.into_values().flatten().collect();
     for id in mounted_ids(&context.netns_dir, TASK_PREFIX)? {
         let path = context.netns_dir.join(format!("{TASK_PREFIX}{id}"));
         let opened = blocking(move || Ns::open(&path)).await;
         // A file that is no namespace has no address. It is removed later.
-        if let Ok(ns) = opened
-            && let Ok(Some(addr)) = address_of(&Rtnl::open(&ns)?, GATEWAY_IF).await
-        {
-            addrs.insert(addr.addr());
+        let Ok(ns) = opened else { continue };
+        let rtnl = Rtnl::open(&ns)?;
+        for name in [GATEWAY_IF, FIRST_IF] {
+            if let Ok(Some(addr)) = address_of(&rtnl, name).await {
+                addrs.insert(addr.addr());
+            }
         }
     }
     Ok(addrs)

@@ -3,18 +3,16 @@
 use super::{
     context::Context,
     network_netns::{NetworkNamespaces, NetworkNs},
+    shared_link::{remove_port_rules, set_up_shared_link},
 };
 use crate::{
     Error, Result, TaskId,
     linux::{
         NftSocket, Ns, ResolverSockets, Rtnl, blocking, configure_container_netns, create_link,
-        delete_link, link_exists, read_task, route_veth, set_addr, set_gateway_route, set_mtu,
-        set_sysctl,
+        delete_link, delete_link_in_parallel, link_exists, read_task, route_veth, set_addr,
+        set_gateway_route, set_mtu, set_sysctl,
     },
-    plan::{
-        BRIDGE, GATEWAY_IF, LinkState, NodeState, PeerNs, TaskNetState, TaskOp, diff_task,
-        gateway_of,
-    },
+    plan::{BRIDGE, LinkState, NodeState, PeerNs, TaskNetState, TaskOp, diff_task, gateway_of},
 };
 use std::{
     net::Ipv4Addr,
@@ -157,7 +155,8 @@ async fn complete(
     Ok(())
 }
 
-/// Returns a node state with only those other ends of the desired links that exist.
+/// Returns a node state with only those other ends of the desired links that exist. Leaves out the host's end of a shared
+/// link, so that its rules are written again: an earlier daemon may have ended before it wrote them.
 async fn existing_peers(
     context: &Context,
     networks: &NetworkNamespaces,
@@ -203,7 +202,11 @@ pub(super) async fn change_task(
             set_mtu(peer, &link.peer, link.mtu).await?;
             set_mtu(rtnl, name, link.mtu).await
         }
-        TaskOp::SetGateway(via) => set_gateway_route(rtnl, GATEWAY_IF, *via).await,
+        TaskOp::ShareLink(shared) => {
+            set_up_shared_link(context, network(networks, shared.vni)?, rtnl, shared).await?;
+            route_host_end(context, &shared.host_veth, shared.outer).await
+        }
+        TaskOp::SetGateway(name, via) => set_gateway_route(rtnl, name, *via).await,
         TaskOp::Vips(_) => Ok(()),
     }
 }
@@ -267,6 +270,13 @@ pub(super) async fn remove_task_netns(
     let mut errors = Vec::new();
     if let Err(e) = Ns::unmount(path) {
         errors.push(e);
+    }
+    if let Some(shared) = &state.shared_link {
+        if let Some(network) = networks.get(&shared.vni) {
+            errors.extend(remove_port_rules(network, &shared.port).await.err());
+        }
+        let deleted = delete_link_in_parallel(&context.host, &shared.host_veth).await;
+        errors.extend(deleted.err());
     }
     let until = Instant::now() + LINK_REMOVAL_TIMEOUT;
     for link in state.links.values() {

@@ -371,18 +371,7 @@ impl Task {
 
     /// Serves TCP on `port` from a new thread. Each connection receives `word` and the client's address.
     pub fn serve(&self, port: u16, word: &str) {
-        let listener = inside(&self.ns, || {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap()
-        });
-        let word = word.to_owned();
-        thread::spawn(move || {
-            use std::io::Write;
-            for stream in listener.incoming() {
-                let mut stream = stream.unwrap();
-                let peer = stream.peer_addr().unwrap().ip();
-                let _ = write!(stream, "{word} {peer}");
-            }
-        });
+        serve_at(&self.ns, Ipv4Addr::UNSPECIFIED, port, word);
     }
 
     /// Serves UDP on `port` from a new thread. Each packet is returned with `word` before it.
@@ -421,6 +410,20 @@ impl Task {
         self.ask_udp(Ipv4Addr::new(127, 0, 0, 11), 53, &question)
             .expect("the resolver answers")
     }
+}
+
+/// Like [`Task::serve`], at one address of any namespace.
+pub fn serve_at(ns: &Ns, addr: Ipv4Addr, port: u16, word: &str) {
+    let listener = inside(ns, || TcpListener::bind((addr, port)).unwrap());
+    let word = word.to_owned();
+    thread::spawn(move || {
+        use std::io::Write;
+        for stream in listener.incoming() {
+            let mut stream = stream.unwrap();
+            let peer = stream.peer_addr().unwrap().ip();
+            let _ = write!(stream, "{word} {peer}");
+        }
+    });
 }
 
 /// Returns all data that a TCP server sends. Connects from the calling thread's namespace.

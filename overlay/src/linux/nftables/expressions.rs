@@ -56,11 +56,29 @@ impl Attrs<'_> {
 
     /// Drops the packet.
     pub fn drop_packet(&mut self) {
+        self.verdict(libc::NF_DROP);
+    }
+
+    /// Ends the chain, and lets the packet pass.
+    pub fn accept_packet(&mut self) {
+        self.verdict(libc::NF_ACCEPT);
+    }
+
+    fn verdict(&mut self, code: i32) {
         self.expr("immediate", |a| {
             a.be32(1, 0); // verdict register
-            a.nest(2, |a| {
-                a.nest(2, |a| a.be32(1, libc::NF_DROP.unsigned_abs()))
-            });
+            a.nest(2, |a| a.nest(2, |a| a.be32(1, code.unsigned_abs())));
+        });
+    }
+
+    /// Clears the bits of the loaded value that `mask` lacks.
+    pub fn mask(&mut self, mask: &[u8]) {
+        self.expr("bitwise", |a| {
+            a.be32(1, REG);
+            a.be32(2, REG);
+            a.be32(3, u32::try_from(mask.len()).unwrap_or(u32::MAX));
+            a.nest(4, |a| a.bytes(1, mask));
+            a.nest(5, |a| a.bytes(1, &vec![0; mask.len()]));
         });
     }
 

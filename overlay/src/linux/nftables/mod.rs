@@ -8,6 +8,7 @@
 //!   starts or ends. A process per change would cost more than all the rest, so a netlink socket opened in the
 //!   namespace stays open and carries the messages. It also removes flows that lead to a task which has ended.
 //! - `resolver_table`: port 53 of the resolver's address, in each container's namespace.
+//! - `shared_link_table`: the way from a task's `eth0` to the host, in the namespace of its first network.
 
 pub(super) mod batch;
 mod conntrack;
@@ -20,6 +21,7 @@ mod local_table;
 mod port_rules;
 mod program;
 mod resolver_table;
+mod shared_link_table;
 mod socket;
 mod vips;
 
@@ -29,5 +31,6 @@ pub use host_table::HostTable;
 pub use ingress_table::IngressTable;
 pub use local_table::{has_local_rules, set_local_rules};
 pub(super) use resolver_table::redirect_resolver;
+pub use shared_link_table::Port;
 pub use socket::NftSocket;
 pub use vips::TABLE;

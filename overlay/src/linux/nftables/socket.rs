@@ -1,7 +1,7 @@
 //! Netlink connection to the nftables of one namespace.
 
 use super::batch::{Batch, Reply, replies};
-use super::vips::{Slots, counter_of, counter_request, transaction};
+use super::vips::{Slots, counter_of, counter_requests, transaction};
 use crate::plan::{Flow, VipChange};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, sendto,
@@ -130,9 +130,9 @@ impl NftSocket {
     /// Returns true if the namespace may have UDP flows.
     fn count_udp(&mut self, families: &[i32]) -> bool {
         let mut counted = 0;
-        for &family in families {
+        for request in families.iter().copied().flat_map(counter_requests) {
             // Fails if the family has no table.
-            let _ = self.request(&counter_request(family), |_, rule| {
+            let _ = self.request(&request, |_, rule| {
                 counted += counter_of(rule).unwrap_or_default();
             });
         }

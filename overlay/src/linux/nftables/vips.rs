@@ -4,6 +4,7 @@
 //! table ip clusterd {
 //!   map vips { type ipv4_addr : verdict; elements = { VIP : goto v-VIP, … } }
 //!   chain output { type nat hook output priority -100; ip protocol udp … counter; ct state new ip daddr vmap @vips }
+//!   chain prerouting { … }                                               # the same, for the clients of a VPN server
 //!   map v-VIP { 0 : a, 1 : b, … }
 //!   chain v-VIP { dnat to numgen random mod N map @v-VIP; dnat to a }
 //!   chain v-VIP { meta l4proto tcp reject with tcp reset; reject }      # no endpoint is ready
@@ -20,7 +21,9 @@
 //!
 //! A table `ip6 clusterd` does the same for networks with IPv6.
 
-use super::batch::{ACK, APPEND, Attrs, Batch, CREATE, DUMP, Kind, REG, attributes, standalone};
+use super::batch::{
+    ACK, APPEND, Attrs, Batch, CREATE, DUMP, Hook, Kind, REG, Table, attributes, standalone,
+};
 use crate::plan::VipChange;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +37,11 @@ pub const TABLE: &str = "clusterd";
 const GET_RULE: u16 = 10 << 8 | 7;
 const VIPS: &str = "vips";
 const WAIT: &str = "wait";
+/// Chains that translate: for the task's own connections, and for those that it routes.
+const BASE_CHAINS: [(&str, Hook); 2] = [
+    ("output", Hook::NatOutput),
+    ("prerouting", Hook::NatPrerouting),
+];
 /// Offsets in the TCP header.
 const TCP_SEQUENCE: u32 = 4;
 const TCP_FLAGS: u32 = 13;
@@ -70,6 +78,15 @@ struct Family {
     port_unreachable: u8,
     /// Number that refers to the map of virtual addresses within a transaction.
     vips_id: u32,
+}
+
+impl Family {
+    fn table(self) -> Table<'static> {
+        Table {
+            family: self.number,
+            name: TABLE,
+        }
+    }
 }
 
 const IPV4: Family = Family {
@@ -171,11 +188,13 @@ pub(super) fn transaction(change: &VipChange, known: &Slots) -> (Vec<u8>, Slots)
     (batch.end(), changed)
 }
 
-/// Returns the request for the rules of the first chain, which have the number of UDP flows.
-pub(super) fn counter_request(family: i32) -> Vec<u8> {
-    standalone(family, GET_RULE, DUMP, |a| {
-        a.text(1, TABLE);
-        a.text(2, "output");
+/// Returns the requests for the rules of the base chains, which have the number of UDP flows.
+pub(super) fn counter_requests(family: i32) -> [Vec<u8>; 2] {
+    BASE_CHAINS.map(|(chain, _)| {
+        standalone(family, GET_RULE, DUMP, |a| {
+            a.text(1, TABLE);
+            a.text(2, chain);
+        })
     })
 }
 
@@ -224,19 +243,15 @@ fn base(batch: &mut Batch, family: Family) {
         // Byte orders for `nft list`: keys are big-endian.
         a.bytes(13, &[0, 4, 2, 0, 0, 0, 1, 4, 0, 0, 0, 0]);
     });
-    batch.message(family.number, Kind::NewChain, CREATE, |a| {
-        a.text(1, TABLE);
-        a.text(3, "output");
-        a.text(7, "nat");
-        a.be32(5, 1);
-        // NF_INET_LOCAL_OUT, priority -100.
-        a.nest(4, |a| {
-            a.be32(1, 3);
-            a.be32(2, 0xffff_ff9c);
-        });
-    });
+    for (chain, hook) in BASE_CHAINS {
+        batch.base_chain(family.table(), chain, hook, libc::NF_IP_PRI_NAT_DST);
+        base_rules(batch, family, chain);
+    }
+}
+
+fn base_rules(batch: &mut Batch, family: Family, chain: &str) {
     // Counts the UDP flows, so that a namespace without any is known at little cost. Those to the resolver don't count.
-    rule(batch, family, "output", |a| {
+    rule(batch, family, chain, |a| {
         a.match_protocol(17);
         if family.number == IPV4.number {
             a.load_header(family.destination, 1);
@@ -244,18 +259,12 @@ fn base(batch: &mut Batch, family: Family) {
         }
         a.expr("counter", |_| {});
     });
-    rule(batch, family, "output", |a| {
+    rule(batch, family, chain, |a| {
         a.expr("ct", |a| {
             a.be32(1, REG);
             a.be32(2, 0); // state
         });
-        a.expr("bitwise", |a| {
-            a.be32(1, REG);
-            a.be32(2, REG);
-            a.be32(3, 4);
-            a.nest(4, |a| a.bytes(1, &STATE_NEW.to_ne_bytes()));
-            a.nest(5, |a| a.bytes(1, &[0; 4]));
-        });
+        a.mask(&STATE_NEW.to_ne_bytes());
         a.compare(libc::NFT_CMP_NEQ, &[0; 4]);
         a.load_header(family.destination, family.addr_len);
         a.expr("lookup", |a| {
@@ -304,11 +313,7 @@ fn replace_wait_chain(batch: &mut Batch, table_family: Family, waiting: &BTreeSe
 }
 
 fn rule(batch: &mut Batch, family: Family, chain: &str, exprs: impl FnOnce(&mut Attrs)) {
-    batch.message(family.number, Kind::NewRule, CREATE | APPEND, |a| {
-        a.text(1, TABLE);
-        a.text(2, chain);
-        a.nest(4, exprs);
-    });
+    batch.rule(family.table(), chain, exprs);
 }
 
 fn element(batch: &mut Batch, kind: Kind, vip: IpAddr) {

@@ -101,9 +101,13 @@ fn running_tasks_follow_the_smallest_mtu_of_the_cluster() {
         cluster.view.data_path.mtu = Some(smallest);
         lab.apply(&cluster.view);
         assert_eq!(reported(1), smallest);
+        for (task, peer) in tasks.iter().zip(["10.0.9.3", "10.0.9.2"]) {
+            let route = run_in(&task.ns, &format!("ip route get {peer}"));
+            assert!(route.contains(&format!("mtu {}", smallest - 50)), "{route}");
+        }
         assert_eq!(
             tasks.each_ref().map(|task| mtu(&task.ns, "eth0")),
-            [smallest - 50; 2]
+            [1500, smallest]
         );
         assert!(tasks[0].ask_udp(ip("10.0.9.3"), 7000, &[7; 1420]).is_some());
     }

@@ -217,7 +217,7 @@ fn open_connections_outlast_each_switch_of_the_whole_cluster() {
         eventually("the text is visible only without encryption", || {
             (capture.has_seen() != encrypted).then_some(())
         });
-        assert!(run_in(&pair.tasks[1].ns, "ip link show eth0").contains(mtu));
+        assert!(run_in(&pair.tasks[1].ns, "ip route show scope link").contains(mtu));
     }
 }
 

@@ -98,8 +98,8 @@ fn private_network(lab: &Lab) -> Result<()> {
     deploy(lab)?;
 
     for service in ["s_client", "s_web"] {
-        let links = inside(lab, service, "ip addr show eth0; ip addr show gw0")?;
-        for part in ["mtu 1230", "inet 10.255.", "inet 172.20.0."] {
+        let links = inside(lab, service, "ip addr show eth0; ip route")?;
+        for part in ["inet 10.255.", "default via 172.20.0.1 dev eth0"] {
             ensure!(links.contains(part), "{service} lacks {part}: {links}");
         }
     }
@@ -127,8 +127,8 @@ fn behind_nat(lab: &Lab) -> Result<()> {
     let own = format!("--advertise-addr {}", second.address());
     join(lab, &format!("{own} --gateway-pool 172.21.0.0/24"))?;
     deploy(lab)?;
-    let link = inside(lab, "s_web", "ip addr show gw0")?;
-    ensure!(link.contains("inet 172.21.0."), "{link}");
+    let link = inside(lab, "s_web", "ip route")?;
+    ensure!(link.contains("default via 172.21.0.1"), "{link}");
     wait_until_published(&outside, first.address(), 8080)?;
 
     // Each node remembers both of its addresses.

@@ -7,7 +7,7 @@ use crate::{
         tcp, try_in,
     },
 };
-use overlay::{Attachment, NetworkId, TaskNet, linux::Ns, plan::host_veth};
+use overlay::{Attachment, NetworkId, PortTrial, TaskNet, linux::Ns, plan::host_veth};
 use std::{
     io::ErrorKind,
     net::{Ipv4Addr, TcpListener, UdpSocket},
@@ -96,6 +96,40 @@ fn a_program_on_its_host_names_address_answers_on_published_ports() {
     for (node, port) in [(entry, 8080), (owner, 8080), (owner, 8081)] {
         inside(&node.ns, || get(Ipv4Addr::LOCALHOST, port)).unwrap();
     }
+}
+
+#[test]
+fn only_proxies_reach_the_host_names_address_from_a_second_network() {
+    let lab = Lab::new(1);
+    let node = &lab.nodes[0];
+    let mut cluster = Cluster::new();
+    let mut spec = cluster.task("web", 1, 0, "10.0.9.2");
+    join_front(&mut cluster, &mut spec);
+    let [mut proxy, other] = [3, 4].map(|last| {
+        let mut client = cluster.task("client", last, 0, &format!("10.0.10.{last}"));
+        cluster.remove(&client);
+        client.networks[0].network = NetworkId::new("front").unwrap();
+        client
+    });
+    lab.set_view(&cluster.view);
+    let task = node.attach(&spec);
+    serve_at(&task.ns, ip("10.0.9.2"), 80, "first");
+    serve_at(&task.ns, ip("10.0.9.2"), 81, "first");
+    serve_at(&task.ns, ip("10.0.10.2"), 81, "second");
+    // A route is added while the task runs.
+    proxy.names = vec!["clusterd-proxy".into()];
+    cluster.add_endpoints("front", std::slice::from_ref(&proxy));
+    lab.apply(&cluster.view);
+
+    let proxy = node.attach(&proxy);
+    assert_eq!(proxy.get(ip("10.0.10.2"), 80).unwrap(), "first 10.0.10.3");
+    assert_eq!(proxy.get(ip("10.0.10.2"), 81).unwrap(), "second 10.0.10.3");
+    let refused = node.attach(&other).get(ip("10.0.10.2"), 80).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+    let overlay = node.overlay();
+    let addr = (ip("10.0.10.2"), 80).into();
+    let trial = node.run(async move { overlay.try_port(spec.id, addr, false).await });
+    assert!(matches!(trial, Ok(PortTrial::Open(Ok(_)))), "{trial:?}");
 }
 
 #[test]

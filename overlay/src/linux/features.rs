@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    plan::{KernelFeatures, SharedLink},
+    plan::{KernelFeatures, RouteFallback, SharedLink},
 };
 use ipnet::Ipv4Net;
 use std::{io, net::Ipv4Addr, path::Path};
@@ -22,9 +22,17 @@ pub fn kernel_features() -> Result<KernelFeatures> {
     if let Err(error) = &shared {
         tracing::warn!(%error, "the kernel can't forward frames (nft_fwd_netdev), so tasks have their default route on gw0");
     }
+    let fallback = socket.set_route_fallback(&RouteFallback {
+        proxies: vec![Ipv4Addr::UNSPECIFIED],
+        to: Ipv4Addr::UNSPECIFIED,
+    });
+    if let Err(error) = &fallback {
+        tracing::warn!(%error, "the kernel can't match sockets (nft_socket), so routed tasks with several networks must listen at 0.0.0.0");
+    }
     Ok(KernelFeatures {
         has_ipv6: Path::new("/proc/sys/net/ipv6").exists(),
         can_share_link: shared.is_ok(),
+        can_match_sockets: fallback.is_ok(),
     })
 }
 

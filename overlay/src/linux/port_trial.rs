@@ -5,8 +5,8 @@ use crate::Result;
 use std::{
     collections::BTreeSet,
     fs, io,
-    net::{IpAddr, SocketAddr, TcpStream},
-    path::Path,
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream},
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -25,15 +25,30 @@ pub enum PortTrial {
     Refused(BTreeSet<SocketAddr>),
 }
 
+/// A task whose ports are tried.
+#[derive(Debug)]
+pub(crate) struct TrialTarget {
+    /// Mount point of the task's namespace.
+    pub netns: PathBuf,
+    /// Address to try after a refusal; see [`RouteFallback`](crate::plan::RouteFallback).
+    pub fallback: Option<Ipv4Addr>,
+}
+
 /// Blocks.
-pub(crate) fn try_port(netns: &Path, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
-    Ns::open(netns)?.run(|| {
-        Ok(match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                PortTrial::Refused(lists.then(listeners).unwrap_or_default())
+pub(crate) fn try_port(target: &TrialTarget, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
+    let fallback = target
+        .fallback
+        .map(|ip| SocketAddr::from((ip, addr.port())));
+    Ns::open(&target.netns)?.run(|| {
+        for addr in [addr].into_iter().chain(fallback) {
+            match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+                connected => return Ok(PortTrial::Open(connected)),
             }
-            connected => PortTrial::Open(connected),
-        })
+        }
+        Ok(PortTrial::Refused(
+            lists.then(listeners).unwrap_or_default(),
+        ))
     })
 }
 

@@ -123,6 +123,7 @@ fn apply_task(id: &TaskId, op: &TaskOp, state: &mut NodeState) {
                 .insert(shared.host_veth.clone(), Some(shared.outer));
         }
         TaskOp::SetGateway(_, via) => task.gateway = Some(*via),
+        TaskOp::SetRouteFallback(fallback) => task.route_fallback = Some(fallback.clone()),
         TaskOp::Vips(change) => {
             task.ipv6 = change.ipv6;
             let table = Arc::make_mut(task.vips.get_or_insert_default());

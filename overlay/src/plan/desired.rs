@@ -4,6 +4,7 @@ use super::{
     gateway::gateway_of,
     ipv6::{MTU_MIN, ipv6_of},
     names::{FIRST_IF, GATEWAY_IF, gateway_port, host_veth, mac_of, network_port},
+    route_fallback::Proxies,
     shared_link::SharedLink,
     state::{
         HostRules, HostState, LinkState, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
@@ -36,6 +37,8 @@ pub struct KernelFeatures {
     pub has_ipv6: bool,
     /// True if the kernel accepts the rules of a [`SharedLink`].
     pub can_share_link: bool,
+    /// True if the kernel accepts the rules of a [`RouteFallback`](super::RouteFallback).
+    pub can_match_sockets: bool,
 }
 
 /// Settings of the node that the desired state depends on.
@@ -238,6 +241,7 @@ pub fn desired<'a>(
     };
     // Most tasks of a node use the same networks and so share one table of virtual addresses.
     let mut vips: BTreeMap<Vec<&NetworkId>, Arc<VipTable>> = BTreeMap::new();
+    let proxies = Proxies::of(view);
     for local in locals {
         let task = &local.net;
         if task.isolated {
@@ -264,7 +268,11 @@ pub fn desired<'a>(
             let vips = vips
                 .entry(networks)
                 .or_insert_with(|| Arc::new(vip_table(params, view, task)));
-            let task_netns = task_state(params, view, local, own_table(params, view, task, vips));
+            let mut task_netns =
+                task_state(params, view, local, own_table(params, view, task, vips));
+            if params.kernel.can_match_sockets {
+                task_netns.route_fallback = proxies.fallback(task);
+            }
             state.tasks.insert(task.id.clone(), task_netns);
             let gateway = local.gateway_addr;
             let rules = state.host.rules.get_or_insert_default();

@@ -1,6 +1,7 @@
 //! Changes from the actual to the desired state, in an order in which each can succeed.
 
 use super::{
+    route_fallback::RouteFallback,
     shared_link::SharedLink,
     state::{
         HostRules, HostState, LinkState, Mac, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
@@ -85,6 +86,8 @@ pub enum TaskOp {
     ShareLink(SharedLink),
     /// Set the default route through this link.
     SetGateway(&'static str, Ipv4Addr),
+    /// Replace the rules for the proxies' connections.
+    SetRouteFallback(RouteFallback),
     /// Change the virtual addresses.
     Vips(Arc<VipChange>),
 }
@@ -277,6 +280,11 @@ fn diff_links(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) 
         && gateway != desired.gateway
     {
         ops.push(TaskOp::SetGateway(uplink, via));
+    }
+    if let Some(want) = &desired.route_fallback
+        && actual.route_fallback != desired.route_fallback
+    {
+        ops.push(TaskOp::SetRouteFallback(want.clone()));
     }
     ops
 }

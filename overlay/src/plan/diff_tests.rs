@@ -18,6 +18,7 @@ const PARAMS: fn() -> NodeParams = || NodeParams {
     kernel: KernelFeatures {
         has_ipv6: true,
         can_share_link: true,
+        can_match_sockets: true,
     },
 };
 
@@ -169,6 +170,7 @@ fn damage(state: &mut NodeState, seed: u32) {
     for task in state.tasks.values_mut() {
         if hit(13) {
             task.vips = None;
+            task.route_fallback = None;
         }
         if hit(14) {
             task.gateway = None;

@@ -16,6 +16,7 @@ mod ipv6;
 mod local_rules;
 mod names;
 mod port_rule;
+mod route_fallback;
 mod shared_link;
 mod slots;
 mod state;
@@ -48,6 +49,7 @@ pub use names::{
     host_veth, mac_of, network_port, peer_mac,
 };
 pub use port_rule::PortRule;
+pub use route_fallback::RouteFallback;
 pub use shared_link::SharedLink;
 pub use slots::EndpointChange;
 pub use state::{

@@ -2,6 +2,7 @@
 
 use super::{
     names::{FIRST_IF, GATEWAY_IF},
+    route_fallback::RouteFallback,
     shared_link::SharedLink,
     vips::VipTable,
 };
@@ -134,6 +135,8 @@ pub struct TaskNetState {
     /// Way to the host through the first network's link. `None` if the task has a link to the host instead, or a part of
     /// the way is missing.
     pub shared_link: Option<SharedLink>,
+    /// `None` if the task needs none, or another program has changed the rules.
+    pub route_fallback: Option<RouteFallback>,
     /// True if one of the networks has IPv6.
     pub ipv6: bool,
     /// Virtual addresses, shared by tasks of the same networks. `None` if the table is missing or changed by another

@@ -167,7 +167,7 @@ impl Actor {
             Command::TakenPorts(ports, reply) => {
                 let _ = reply.send(Ok(state.taken_route_ports(ports).await));
             }
-            Command::Netns(task, reply) => drop(reply.send(Ok(state.context.task_path(&task)))),
+            Command::Netns(task, reply) => drop(reply.send(Ok(state.trial_target(&task)))),
             Command::Purge(_) | Command::Shutdown => {}
         }
     }

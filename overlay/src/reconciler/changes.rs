@@ -5,7 +5,7 @@ use super::{
     network_netns::NetworkNs,
     shared_link::remove_port_rules,
     state::State,
-    task_netns::{change_task, remove_task_netns, route_host_end},
+    task_netns::{change_task, remove_task_netns, route_host_end, set_route_fallback},
 };
 use crate::{
     Error, Result, TaskId,
@@ -185,9 +185,11 @@ impl State {
         rtnls: &mut BTreeMap<TaskId, Rtnl>,
     ) -> Result<()> {
         let not_found = || Error::not_found(format!("the namespace of task {id}"));
-        let Some(ns) = self.tasks.get(id).and_then(|entry| entry.ns.as_ref()) else {
-            return Err(not_found());
-        };
+        let entry = self.tasks.get(id).ok_or_else(not_found)?;
+        if let TaskOp::SetRouteFallback(fallback) = op {
+            return set_route_fallback(entry.nft.as_ref().ok_or_else(not_found)?, fallback);
+        }
+        let ns = entry.ns.as_ref().ok_or_else(not_found)?;
         if !rtnls.contains_key(id) {
             rtnls.insert(id.clone(), Rtnl::open(ns)?);
         }

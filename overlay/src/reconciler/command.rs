@@ -19,8 +19,8 @@ pub(super) enum Command {
     FinishAdoption(Reply<()>),
     Resync(Reply<()>),
     TakenPorts(Vec<u16>, Reply<Vec<crate::TakenPort>>),
-    /// Asks for the mount point of a task's namespace.
-    Netns(TaskId, Reply<std::path::PathBuf>),
+    /// Asks for a task's namespace.
+    Netns(TaskId, Reply<crate::linux::TrialTarget>),
     Purge(Reply<()>),
     Shutdown,
 }

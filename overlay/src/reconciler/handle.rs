@@ -117,14 +117,14 @@ impl Overlay {
         self.call(|reply| Command::TakenPorts(ports, reply)).await
     }
 
-    /// Connects to an address of a task, from inside its namespace. A refusal has the task's listeners only with `lists`,
+    /// Connects to an address of a task as a proxy would, but from inside its namespace. A refusal has the task's listeners only with `lists`,
     /// because the kernel needs milliseconds to find them.
     ///
     /// # Errors
     /// If the task isn't attached.
     pub async fn try_port(&self, task: TaskId, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
-        let netns = self.call(|reply| Command::Netns(task, reply)).await?;
-        blocking(move || try_port(&netns, addr, lists)).await
+        let target = self.call(|reply| Command::Netns(task, reply)).await?;
+        blocking(move || try_port(&target, addr, lists)).await
     }
 
     /// Returns the addresses at which a task accepts TCP connections.
@@ -132,8 +132,8 @@ impl Overlay {
     /// # Errors
     /// If the task is not attached.
     pub async fn listeners(&self, task: TaskId) -> Result<std::collections::BTreeSet<SocketAddr>> {
-        let netns = self.call(|reply| Command::Netns(task, reply)).await?;
-        blocking(move || listeners_in(&netns)).await
+        let target = self.call(|reply| Command::Netns(task, reply)).await?;
+        blocking(move || listeners_in(&target.netns)).await
     }
 
     /// Attaches a task to its networks and publishes its ports, or changes nothing. Attaching a task again with the

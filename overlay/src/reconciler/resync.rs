@@ -183,6 +183,7 @@ impl State {
         let before = self.actual.tasks.remove(id).unwrap_or_default();
         if unchanged {
             state.vips = before.vips;
+            state.route_fallback = before.route_fallback;
         }
         if state.shared_link.is_some() {
             // Its parts outside the task's namespace are as they were last set.

@@ -9,7 +9,7 @@ use crate::{
     Attached, ContainerNet, Error, LocalNetworks, Protocol, PublishedPort, Report, Result, TaskId,
     View,
     dns::{server::Server, server::Shared},
-    linux::{HostTable, NftSocket, Ns, PortReservation, ResolverSockets, blocking},
+    linux::{HostTable, NftSocket, Ns, PortReservation, ResolverSockets, TrialTarget, blocking},
     network_companion::{NetworkCompanion, saved_names},
     plan::{self, LocalTask, NodeState, TaskNetState},
 };
@@ -183,6 +183,15 @@ impl State {
             .tasks
             .remove(&local.net.id)
             .unwrap_or_default()
+    }
+
+    /// Returns the namespace of a task, with the second address that the proxies' connections get.
+    pub fn trial_target(&self, id: &TaskId) -> TrialTarget {
+        let task = self.actual.tasks.get(id);
+        TrialTarget {
+            netns: self.context.task_path(id),
+            fallback: task.and_then(|task| Some(task.route_fallback.as_ref()?.to)),
+        }
     }
 
     /// Removes the host's and the networks' ends of a task's links from the remembered state.

@@ -12,7 +12,10 @@ use crate::{
         delete_link, delete_link_in_parallel, link_exists, read_task, route_veth, set_addr,
         set_gateway_route, set_mtu, set_sysctl,
     },
-    plan::{BRIDGE, LinkState, NodeState, PeerNs, TaskNetState, TaskOp, diff_task, gateway_of},
+    plan::{
+        BRIDGE, LinkState, NodeState, PeerNs, RouteFallback, TaskNetState, TaskOp, diff_task,
+        gateway_of,
+    },
 };
 use std::{
     net::Ipv4Addr,
@@ -149,6 +152,7 @@ async fn complete(
                 .nft
                 .change_vips(&change)
                 .map_err(Error::io("setting a task's virtual addresses"))?,
+            TaskOp::SetRouteFallback(fallback) => set_route_fallback(&netns.nft, &fallback)?,
             op => change_task(context, networks, rtnl, &netns.ns, &op).await?,
         }
     }
@@ -183,7 +187,7 @@ async fn existing_peers(
     Ok(peers)
 }
 
-/// Makes one change in a task's namespace. Ignores [`TaskOp::Vips`], which needs the task's nftables socket.
+/// Makes one change in a task's namespace. Ignores changes of rules, which need the task's nftables socket.
 pub(super) async fn change_task(
     context: &Context,
     networks: &NetworkNamespaces,
@@ -207,8 +211,13 @@ pub(super) async fn change_task(
             route_host_end(context, &shared.host_veth, shared.outer).await
         }
         TaskOp::SetGateway(name, via) => set_gateway_route(rtnl, name, *via).await,
-        TaskOp::Vips(_) => Ok(()),
+        TaskOp::SetRouteFallback(_) | TaskOp::Vips(_) => Ok(()),
     }
+}
+
+pub(super) fn set_route_fallback(nft: &NftSocket, fallback: &RouteFallback) -> Result<()> {
+    nft.set_route_fallback(fallback)
+        .map_err(Error::io("setting a task's rules for routes"))
 }
 
 fn network(networks: &NetworkNamespaces, vni: u32) -> Result<&Arc<NetworkNs>> {

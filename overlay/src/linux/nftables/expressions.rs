@@ -31,6 +31,15 @@ impl Attrs<'_> {
         self.compare(libc::NFT_CMP_EQ, value);
     }
 
+    /// Sends the connection to the loaded address.
+    pub fn translate_address(&mut self, family: i32) {
+        self.expr("nat", |a| {
+            a.be32(1, 1); // destination
+            a.be32(2, family.unsigned_abs());
+            a.be32(3, REG);
+        });
+    }
+
     /// Sends the connection to another address and port.
     pub fn translate_destination(&mut self, to: SocketAddrV4) {
         self.load_bytes(REG, &to.ip().octets());

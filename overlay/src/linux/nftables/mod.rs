@@ -8,6 +8,7 @@
 //!   starts or ends. A process per change would cost more than all the rest, so a netlink socket opened in the
 //!   namespace stays open and carries the messages. It also removes flows that lead to a task which has ended.
 //! - `resolver_table`: port 53 of the resolver's address, in each container's namespace.
+//! - `route_fallback_table`: the proxies' way to a task's first address, in the namespace of a task with several networks.
 //! - `shared_link_table`: the way from a task's `eth0` to the host, in the namespace of its first network.
 
 pub(super) mod batch;
@@ -21,6 +22,7 @@ mod local_table;
 mod port_rules;
 mod program;
 mod resolver_table;
+mod route_fallback_table;
 mod shared_link_table;
 mod socket;
 mod vips;

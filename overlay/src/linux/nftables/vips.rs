@@ -384,20 +384,11 @@ fn balance(batch: &mut Batch, vip: IpAddr, count: usize, first: &IpAddr) {
             a.be32(3, REG);
             a.text(1, &name);
         });
-        destination(a, family);
+        a.translate_address(family.number);
     });
     rule(batch, family, &name, |a| {
         a.load_bytes(REG, &octets(first));
-        destination(a, family);
-    });
-}
-
-/// Appends the expression that sends the connection to the address in the register.
-fn destination(a: &mut Attrs, family: Family) {
-    a.expr("nat", |a| {
-        a.be32(1, 1); // destination
-        a.be32(2, family.number.unsigned_abs());
-        a.be32(3, REG);
+        a.translate_address(family.number);
     });
 }
 

@@ -82,16 +82,26 @@ impl Case {
 
     /// Returns the names of the image archives that the case's YAML files need, such as `redis` for `image: redis:7`.
     pub fn images(&self) -> Result<BTreeSet<String>> {
-        let mut images = BTreeSet::new();
+        Ok(archive_names(&self.yaml()?).into_iter().collect())
+    }
+
+    /// Returns whether a YAML file places a service on `node2`. Compose ignores that, so Docker needs no second server.
+    pub fn needs_second_node(&self) -> Result<bool> {
+        Ok(self.yaml()?.contains("node2"))
+    }
+
+    /// Returns the text of all YAML files.
+    fn yaml(&self) -> Result<String> {
+        let mut text = String::new();
         for path in self.inputs()? {
             if path
                 .extension()
                 .is_some_and(|end| end == "yaml" || end == "yml")
             {
-                images.extend(archive_names(&fs::read_to_string(path)?));
+                text += &fs::read_to_string(path)?;
             }
         }
-        Ok(images)
+        Ok(text)
     }
 }
 

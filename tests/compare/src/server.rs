@@ -51,6 +51,7 @@ impl<'a> Server<'a> {
     pub fn start(case: &'a Case, engine: Engine, bin_dir: &Path, log_dir: &Path) -> Result<Self> {
         fs::create_dir_all(log_dir)?;
         let logs = format!("{}.{}", case.name, engine.name());
+        let has_second_node = engine == Engine::Clusterd && case.needs_second_node()?;
         let mut server = Self {
             case,
             engine,
@@ -58,7 +59,7 @@ impl<'a> Server<'a> {
             daemon_log: File::create(log_dir.join(format!("{logs}.daemon.txt")))?,
             dockerd: None,
             lab: Lab::builder()
-                .nodes(1)
+                .nodes(if has_second_node { 2 } else { 1 })
                 .neighbour()
                 .start(engine == Engine::Clusterd)
                 .bin_dir(bin_dir.to_owned())
@@ -120,7 +121,9 @@ impl<'a> Server<'a> {
             Engine::Clusterd => &["clusterctl"],
         };
         let arguments = ["image", "load", "-i", &archive.to_string_lossy()];
-        self.node().run_ok([client, &arguments].concat())?;
+        for node in self.lab.nodes() {
+            node.run_ok([client, &arguments].concat())?;
+        }
         Ok(())
     }
 

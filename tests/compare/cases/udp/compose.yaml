@@ -3,9 +3,18 @@ x-python: &python
   init: true
   restart: unless-stopped
   volumes: ["./udp.py:/app/udp.py:ro"]
-  command: udp.py serve
+  command: udp.py serve 53 7000
+  deploy:
+    placement: {constraints: [node.hostname==node1]}
 services:
   server:
     <<: *python
     ports: ["5353:53/udp", "7000:7000/udp"]
-  client: *python
+  client:
+    <<: *python
+    command: udp.py serve 7002
+  remote:
+    <<: *python
+    command: udp.py serve 7001
+    deploy:
+      placement: {constraints: [node.hostname==node2]}

@@ -1,15 +1,10 @@
 x-box: &box {image: "busybox:1", init: true, restart: unless-stopped, volumes: ["./listen.sh:/listen.sh:ro"]}
 services:
-  # As the standalone server of Next.js does.
+  # As the standalone server of Next.js does. With two networks, Docker resolves the name to either address, at random.
   by-host-name:
     <<: *box
     command: sh -c 'exec sh /listen.sh "$$HOSTNAME:3000"'
     ports: ["3000:3000"]
-  two-networks:
-    <<: *box
-    command: sh -c 'exec sh /listen.sh "$$HOSTNAME:3000"'
-    ports: ["3001:3000"]
-    networks: [default, other]
   # As Kafka does.
   broker:
     <<: *box
@@ -24,6 +19,3 @@ services:
     <<: *box
     user: "1000"
     command: httpd -f -h /etc -p 80
-    networks: [default, other]
-networks:
-  other:

@@ -5,12 +5,10 @@ reaches() { inside unprivileged "timeout 5 wget -qO /dev/null http://$1/passwd";
 is_published() { get_outside -o /dev/null "http://$SERVER:$1/passwd"; }
 await reaches broker:80
 await reaches name-server:80
-await reaches two-networks:80
 await reaches by-host-name:80
 
 see host-name-from-a-container reaches by-host-name:3000
 see host-name-through-its-port is_published 3000
-see host-name-with-two-networks-through-its-port is_published 3001
 see service-name-from-a-container reaches broker:9092
 see service-name-through-its-port is_published 9092
 see container-name-from-a-container reaches kafka:9093

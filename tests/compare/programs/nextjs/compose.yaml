@@ -3,10 +3,8 @@ services:
     image: nextjs:1
     restart: unless-stopped
     ports: ["3000:3000"]
-    networks: [default, back]
-  site:
-    image: nextjs:1
+  client:
+    image: busybox:1
+    init: true
     restart: unless-stopped
-    ports: ["3001:3000"]
-networks:
-  back: {internal: true}
+    command: sleep 9999

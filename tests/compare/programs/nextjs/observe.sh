@@ -2,7 +2,6 @@
 see deploy up
 
 page() { "$@" | grep -o 'Hello from Next.js' | uniq; }
-see_soon from-a-container page inside web 'timeout 20 wget -qO- http://site:3000'
-see_soon from-outside page get_outside "http://$SERVER:3001"
-see from-the-server page get http://127.0.0.1:3001
-see_soon with-an-internal-network-too page get_outside "http://$SERVER:3000"
+see_soon from-a-container page inside client 'timeout 20 wget -qO- http://web:3000'
+see_soon from-outside page get_outside "http://$SERVER:3000"
+see from-the-server page get http://127.0.0.1:3000

@@ -62,15 +62,16 @@ fn cost_of_100_tasks() {
         cpu() - used
     );
     cluster.set_ready(&tasks[0], false);
-    let name = format!("{}.", tasks[0].names[0]);
-    let question = crate::lab::dns::question(&name, 1);
+    let name = "tasks.s0.";
+    let question = crate::lab::dns::question(name, 1);
     let (start, used) = (Instant::now(), cpu());
     node.overlay().set_view(cluster.view.clone());
     // Names are updated after the rules of all namespaces.
     crate::lab::inside(&first, || {
-        while crate::lab::dns::rcode(
+        while crate::lab::dns::addresses(
             &crate::lab::ask_udp([127, 0, 0, 11].into(), 53, &question).unwrap(),
-        ) == 0
+        )
+        .contains(&tasks[0].networks[0].addr)
         {}
     });
     println!(

@@ -30,7 +30,7 @@ pub fn obstacles(
     let mut found = Vec::new();
     for tasks in view.services().filter(|tasks| is_selected(tasks.service)) {
         let service: &Service = tasks.service;
-        if service.spec.mode.replicas() == Some(0) {
+        if service.is_off() {
             continue;
         }
         let mut refusals = placer.refusals(tasks);

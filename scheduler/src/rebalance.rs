@@ -62,7 +62,8 @@ pub fn plan(state: &State, is_selected: impl Fn(&Service) -> bool) -> Rebalance<
     let (mut movable, mut pinned) = (Vec::new(), Vec::new());
     for tasks in view.services() {
         let spec = &tasks.service.spec;
-        if spec.job || spec.mode.replicas().unwrap_or(0) == 0 || !is_selected(tasks.service) {
+        let is_global = spec.mode.replicas().is_none();
+        if spec.job || is_global || tasks.service.is_off() || !is_selected(tasks.service) {
             continue;
         }
         match pinned_by(&tasks, hosts.contains_key(spec.name.as_str())) {

@@ -69,6 +69,7 @@ commands! {
         container_ls(): None = "clusterctl ps -a";
         container_rm(node, container): Data = "clusterctl rm --force --node {} {}";
         container_start(container): None = "clusterctl start {}";
+        container_start_all(containers: Vec<String>): None = "clusterctl start {}";
         container_stop(container): Pause = "clusterctl stop {}";
         context_create(): None = "clusterctl context create NAME ssh://root@HOST";
         context_ls(): None = "clusterctl context ls";
@@ -175,6 +176,7 @@ commands! {
         stack_rollback(stack): Pause = "clusterctl stack rollback {}";
         stack_rollback_data(release: u64, stack): Changes = "clusterctl stack rollback --data --to {} {}";
         stack_rollback_to(release: u64, stack): Pause = "clusterctl stack rollback --to {} {}";
+        stack_start(stack): None = "clusterctl stack start {}";
         stack_unlink(stack): None = "clusterctl stack unlink {}";
         stack_source(stack: Option<&str>): None = "clusterctl stack source[ {}]";
         stack_tag(stack): Pause = "clusterctl stack link {} --tag PATTERN";

@@ -74,6 +74,10 @@ impl From<&Op> for proto::Op {
                 id: id.to_proto(),
                 runs: runs.to_proto(),
             }),
+            Op::SetStop { id, stop } => Wire::SetStop(proto::SetStop {
+                id: id.to_proto(),
+                stop: stop.to_proto(),
+            }),
             Op::RemoveService(id) => Wire::RemoveService(id.to_proto()),
             Op::PutStack(stack) => Wire::PutStack(stack.to_proto()),
             Op::RemoveStack(name) => Wire::RemoveStack(name.clone()),
@@ -168,6 +172,10 @@ impl TryFrom<proto::Op> for Op {
             Wire::SetRuns(set) => Self::SetRuns {
                 id: read("SetRuns", "id", set.id)?,
                 runs: read("SetRuns", "runs", set.runs)?,
+            },
+            Wire::SetStop(set) => Self::SetStop {
+                id: read("SetStop", "id", set.id)?,
+                stop: read("SetStop", "stop", set.stop)?,
             },
             Wire::RemoveService(id) => Self::RemoveService(read("Op", "remove_service", id)?),
             Wire::PutStack(stack) => Self::PutStack(stack.try_into()?),

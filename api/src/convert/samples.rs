@@ -198,6 +198,7 @@ fn op() -> impl Strategy<Value = Op> {
             }
         }),
         (s(), s()).prop_map(|(id, runs)| Op::SetRuns { id, runs }),
+        (s(), s()).prop_map(|(id, stop)| Op::SetStop { id, stop }),
         s().prop_map(Op::RemoveService),
         s().prop_map(Op::PutStack),
         s().prop_map(Op::RemoveStack),

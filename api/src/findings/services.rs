@@ -50,7 +50,7 @@ pub fn of_update(
     now: Timestamp,
 ) -> Option<Finding> {
     let (name, update) = (&service.spec.name, service.update.as_ref()?);
-    if update.state == UpdateState::Completed || service.spec.mode.replicas() == Some(0) {
+    if update.state == UpdateState::Completed || service.is_off() {
         return None;
     }
     let is_live =

@@ -8,7 +8,7 @@
 
 use super::{
     BackupOptions, BackupPolicy, ContainerSpec, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5,
-    LEVEL_0_6, Mount, Resources, ServiceSpec, StackSpec, VolumePolicy,
+    LEVEL_0_6, LEVEL_0_7, Mount, Resources, ServiceSpec, StackSpec, VolumePolicy,
 };
 use std::fmt;
 
@@ -67,6 +67,9 @@ impl Feature {
     pub const PARTIAL_DEPLOY: Self = Self::new(LEVEL_0_6, "--only");
     pub const DEPLOY_TOKENS: Self = Self::new(LEVEL_0_6, "deploy tokens");
     pub const BUILD_CONTEXTS: Self = Self::new(LEVEL_0_6, "additional_contexts");
+
+    pub const STOPPED_SERVICES: Self = Self::new(LEVEL_0_7, "stopping a service");
+    pub const SEVERAL_LOGS: Self = Self::new(LEVEL_0_7, "logs of several services");
 }
 
 /// Refusal of a feature that the cluster's level doesn't cover.
@@ -153,6 +156,8 @@ impl ServiceSpec {
             endpoint_mode: _,
             ports: _,
             ingress_ports: _,
+            container_name: _,
+            expose: _,
             registry_auth: _,
             depends_on: _,
             update: _,

@@ -286,7 +286,7 @@ pub enum Health {
     Fault,
     Warning,
     Starting,
-    /// It has no replicas.
+    /// A user has stopped it, or it has no replicas.
     Stopped,
     Healthy,
 }

@@ -121,17 +121,23 @@ impl JobRuns {
         {
             return runs;
         }
-        let mut runs = runs.unwrap_or_default();
-        runs.version += 1;
-        runs.skipped.clear();
-        if runs.handled < at || runs.handled.is_far_after(at) {
-            runs.handled = at;
-        }
+        let mut runs = runs.unwrap_or_default().resumed(at);
         if new.schedule.is_none() {
             // The count stays, because tasks with those numbers do.
             runs.list.clear();
         }
         Some(runs)
+    }
+
+    /// Returns the runs with the due times until `at` left out.
+    #[must_use]
+    pub fn resumed(mut self, at: Timestamp) -> Self {
+        self.version += 1;
+        self.skipped.clear();
+        if self.handled < at || self.handled.is_far_after(at) {
+            self.handled = at;
+        }
+        self
     }
 
     /// Returns the runs in progress, the newest first.
@@ -175,9 +181,16 @@ impl Service {
     /// Returns the first due time that is not handled yet. It is in the past while a run is queued.
     #[must_use]
     pub fn next_run(&self) -> Option<Timestamp> {
-        self.spec
-            .due_times()?
-            .next_after(self.runs.as_ref()?.handled)
+        self.due_times()?.next_after(self.runs.as_ref()?.handled)
+    }
+
+    /// Returns the times at which the job runs; `None` without a schedule, and while it is stopped or has 0 replicas.
+    #[must_use]
+    pub fn due_times(&self) -> Option<&Schedule> {
+        if self.is_stopped() {
+            return None;
+        }
+        self.spec.due_times()
     }
 
     /// Returns true for a task of a scheduled job that belongs to no run in progress.

@@ -98,7 +98,7 @@ impl ServiceSpec {
         let Self {
             template, ports, ingress_ports, name: _, stack: _, labels: _, mode: _, endpoint_mode: _, port_access: _, routes: _,
             registry_auth: _, depends_on: _, update: _, rollback: _, job: _, gives_up: _, may_finish: _, schedule: _, addresses: _,
-            max_concurrent: _, platforms: _, docker_form: _, variables: _,
+            max_concurrent: _, platforms: _, docker_form: _, variables: _, container_name: _, expose: _,
         } = self;
         let mut published = (ports.iter().map(|it| it.published))
             .chain(ingress_ports.iter().map(|it| it.published));

@@ -67,6 +67,8 @@ pub struct Release {
     pub file: Option<Stack>,
     /// Services that don't run while a rollback switches the volumes.
     pub stops: Vec<String>,
+    /// Stopped services that a user's deploy starts at its switch. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub starts: Vec<String>,
     /// `data` is its own restore point, although it is a rollback.
     pub saves_data: bool,
     /// Migrations of an earlier release that finish before this one begins. Needs [`LEVEL_0_6`](super::LEVEL_0_6).

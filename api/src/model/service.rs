@@ -35,6 +35,12 @@ pub struct Service {
     /// Runs of a scheduled job; absent if the service never had a schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runs: Option<JobRuns>,
+    /// Present while a user has stopped the service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<super::ServiceStop>,
+    /// True from a start after a stop until a task has a node. Meanwhile the service waits for its dependencies.
+    #[serde(skip)]
+    pub is_resuming: bool,
 }
 
 /// The last revision of a service that worked.
@@ -192,6 +198,12 @@ pub struct ServiceSpec {
     /// URLs that lead to the ready tasks. A change replaces no task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
+    /// Name of the service's container in commands and on the Docker socket. The template has it only as a DNS alias.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_name: Option<String>,
+    /// Ports that the Docker socket lists, for proxies that read them there. A change replaces no task.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expose: Vec<super::ExposedPorts>,
     /// Configuration of each task.
     pub template: TaskTemplate,
     /// Credentials to pull the image. Managers never return them to clients. In a request, `None` keeps the stored ones.

@@ -309,7 +309,7 @@ pub struct Retained {
     pub restores: BTreeSet<CopyId>,
     /// A service names a volume plugin, so a task may wait for the node's next report.
     pub needs_plugins: bool,
-    /// Scheduled jobs. The logs of their last runs don't expire.
+    /// Scheduled jobs and stopped services. The logs of their last tasks don't expire.
     pub scheduled_jobs: BTreeSet<ServiceId>,
     /// Host name of a node with the data, by the name of each volume that this node lacks. Only the first
     /// [`REPORTED_VOLUMES_MAX`](super::REPORTED_VOLUMES_MAX).

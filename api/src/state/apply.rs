@@ -7,6 +7,7 @@ mod records;
 mod repositories;
 mod revisions;
 mod routes;
+mod stops;
 mod tasks;
 mod times;
 mod volumes;
@@ -193,6 +194,7 @@ impl Run<'_> {
                 update,
             } => self.update_service(id, *spec, vips, at_revision, update),
             Op::SetRuns { id, runs } => self.set_runs(id, *runs),
+            Op::SetStop { id, stop } => self.set_stop(id, stop),
             Op::RemoveService(id) => self.remove_service(id),
             Op::PutStack(stack) => {
                 self.check_repositories(&stack)?;
@@ -433,6 +435,8 @@ impl Run<'_> {
             id,
             meta: self.changed_meta(old.meta),
             runs: JobRuns::after_change(Some(&old), &spec, self.at),
+            stop: old.stop.clone(),
+            is_resuming: old.is_resuming,
             spec,
             template_revision,
             vips,

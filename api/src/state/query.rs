@@ -75,10 +75,10 @@ impl State {
     }
 
     /// Returns the number of tasks that a service should run now. For a global service, these are its slots on nodes that
-    /// are neither down nor drained. A scheduled job has none between its runs, and a skipped job none at all.
+    /// are neither down nor drained. A scheduled job has none between its runs. A skipped job and a stopped service have none at all.
     #[must_use]
     pub fn desired_tasks(&self, service: &Service) -> u32 {
-        if service.is_skipped() {
+        if service.is_skipped() || service.is_stopped() {
             return 0;
         }
         let runs = match (&service.spec.schedule, &service.runs) {
@@ -249,6 +249,13 @@ impl State {
             .service_names
             .get(name)
             .and_then(|id| self.services.get(id))
+    }
+
+    /// Returns true if a user has stopped the service with this full name.
+    #[must_use]
+    pub fn is_stopped(&self, name: &str) -> bool {
+        self.service_by_name(name)
+            .is_some_and(|service| service.is_stopped())
     }
 
     /// Returns the services of a stack.

@@ -24,6 +24,8 @@ pub(super) fn as_proven(service: &Service) -> Option<Service> {
         proven: None,
         update: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
     })
 }
 
@@ -153,6 +155,13 @@ impl State {
                 state => state.is_rollback() && service.paused().is_none(),
             });
         own.is_empty() || is_known || own.iter().any(|task| has_worked(task))
+    }
+
+    /// Returns true if a service belongs to a stack that was deployed from Compose files. `docker stack deploy` makes no release.
+    #[must_use]
+    pub fn is_of_compose_project(&self, service: &Service) -> bool {
+        let stack = service.spec.stack.as_deref();
+        stack.is_some_and(|stack| self.releases(stack).next().is_some())
     }
 
     /// Returns true if another service of its stack waits for a job to complete.

@@ -3,8 +3,8 @@
 use crate::model::{
     Cluster, ClusterVolume, ContainerEndpoint, JobRuns, Labels, Network, NetworkId, Node, NodeCert,
     NodeDescription, NodeId, NodeSpec, NodeStatus, NodeWork, Payload, PayloadId, PublishedPort,
-    Record, RecordKey, Repository, Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress,
-    TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
+    Record, RecordKey, Repository, Service, ServiceId, ServiceSpec, ServiceStop, Stack, Task,
+    TaskAddress, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -111,6 +111,13 @@ pub enum Op {
         id: ServiceId,
         /// New value. Its `version` is the one that the caller has read.
         runs: Box<JobRuns>,
+    },
+    /// Stops or starts a service. Keeps its revision, so that it conflicts with no update.
+    SetStop {
+        /// The service.
+        id: ServiceId,
+        /// `None` starts the service.
+        stop: Option<ServiceStop>,
     },
     /// Removes a service. Its tasks get the desired state `Remove`.
     RemoveService(ServiceId),

@@ -5,7 +5,7 @@
 mod job_runs;
 
 use crate::refusal::Refusal;
-use crate::{clone, deploy, guard, one_off, open_ports, shared_names, size_limit, sources};
+use crate::{clone, deploy, guard, one_off, open_ports, shared_names, size_limit, sources, stops};
 use api::message;
 use api::model::{Message, Timestamp};
 use api::state::{Op, State};
@@ -76,6 +76,7 @@ pub fn admit(
     }
     remarks.extend(verdict.lines(|stack| caller.sees(stack)));
     remarks.extend(open_ports::warnings(state, ops));
+    remarks.extend(stops::remark(state, ops));
 
     size_limit::check(state, ops)?;
     one_off::check_exclusive(state, ops)?;

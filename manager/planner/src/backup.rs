@@ -54,7 +54,7 @@ impl Backup {
         let runner = backups::command_service(state, observed, name, &options)
             .map_err(|it| refuse(it.into()))?;
         // The files of a service without tasks are at rest.
-        let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
+        let runner = runner.filter(|service| !service.is_off());
         if runner.is_none() {
             (options.before, options.after, options.dump) = Default::default();
         }

@@ -21,6 +21,7 @@ pub mod route_ports;
 mod routes;
 mod scheduled_jobs;
 mod stack_networks;
+mod starts;
 pub mod switch;
 mod warnings;
 mod watch;
@@ -73,6 +74,8 @@ struct Plan {
     may_prepare: bool,
     /// Facts of the file for the verdict on its release.
     watch: ReleaseWatch,
+    /// Names of the stopped services that the plan starts.
+    starts: Vec<String>,
 }
 
 /// Returns the transaction that makes the stack match the file, or that begins a release which does so once it has prepared. It
@@ -91,7 +94,11 @@ pub fn plan(
     if !author.commit.is_empty() && !plan.skipped.is_empty() {
         return Err(Refusal::first(Message::list(plan.skipped)));
     }
+    if author.commit.is_empty() {
+        plan.start_deployed(spec);
+    }
     plan.record(state, &spec.name, author, Vec::new(), &mut new_id)?;
+    plan.remark_on_starts();
     // The tasks of a new service give their reasons themselves.
     plan.reply
         .add_remarks(warnings::of(&plan.state, &plan.ops, false));
@@ -134,6 +141,8 @@ pub fn single(
     plan.failing_over = failing_over(&plan.state, &[&service.spec], |_| false);
     let there = plan.state.service_by_name(name);
     let revision = there.map(|there| there.meta.revision);
+    let is_new_or_restart =
+        there.is_none_or(|there| service.spec.template.force > there.spec.template.force);
     if revision != at_revision {
         return Err(match (revision, at_revision) {
             (Some(_), None) => Refusal::taken(message!(
@@ -160,6 +169,9 @@ pub fn single(
     plan.service(name, &service, &ids, &mut new_id);
     plan.finish_routes(state, [name].into_iter());
     plan.carry_routes(state, name);
+    if is_new_or_restart {
+        plan.start(name);
+    }
     if let Some(service) = plan.state.service_by_name(name) {
         plan.problems.extend(
             scheduled_jobs::dependency_problems(&plan.state, service)
@@ -182,6 +194,7 @@ pub fn dry_run(
     mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
     let mut plan = build(state, spec, at, &mut new_id)?;
+    plan.start_deployed(spec);
     plan.record(
         state,
         &spec.name,
@@ -189,6 +202,7 @@ pub fn dry_run(
         Vec::new(),
         &mut new_id,
     )?;
+    plan.remark_on_starts();
     size_limit::check(state, &plan.ops)?;
     plan.reply
         .add_remarks(warnings::of(&plan.state, &plan.ops, true));
@@ -273,6 +287,7 @@ impl Plan {
             preparation: None,
             may_prepare: true,
             watch: ReleaseWatch::default(),
+            starts: Vec::new(),
         }
     }
 
@@ -424,7 +439,11 @@ impl Plan {
 
     /// Leaves out the optional settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
-        spec.may_finish &= self.state.level() >= api::model::LEVEL_0_7;
+        if self.state.level() < api::model::LEVEL_0_7 {
+            spec.container_name = None;
+            spec.expose.clear();
+            spec.may_finish = false;
+        }
         if self.state.level() < api::model::LEVEL_0_3 {
             (spec.variables.0, spec.gives_up) = (None, false);
         }
@@ -452,6 +471,7 @@ impl Plan {
         match vips(&self.state, &spec, &BTreeMap::new()) {
             Ok(vips) => {
                 let meta = api::model::Meta::default();
+                let stop = self.stop_of_stack(&spec);
                 let service = Service {
                     id,
                     meta,
@@ -460,6 +480,8 @@ impl Plan {
                     previous: None,
                     proven: None,
                     runs: None,
+                    stop,
+                    is_resuming: false,
                     update,
                     vips,
                 };

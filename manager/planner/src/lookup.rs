@@ -11,6 +11,9 @@ use bytes::Bytes;
 use scheduler::volumes::Observed;
 use std::sync::Arc;
 
+/// Length from which the prefix of an id counts like a name.
+const SHORT_ID_LEN: usize = 12;
+
 fn found<'a, T>(
     (what, list): (&str, fn() -> Command),
     text: &str,
@@ -46,6 +49,60 @@ pub fn service(state: &State, text: &str) -> Result<Arc<Service>, Refusal> {
         other => other,
     };
     found(("service", Command::service_ls), text, lookup, names)
+}
+
+/// Finds a service by its name or the name of its container. An id doesn't count, because `db` begins one by chance.
+pub fn named_service(state: &State, name: &str) -> Result<Arc<Service>, Refusal> {
+    let named = state.service_by_name(name);
+    if let Some(service) = named.filter(|service| state.removed_stack(service).is_none()) {
+        return Ok(service.clone());
+    }
+    let lookup = by_container_name(state, name)?.map_or(Lookup::Missing, Lookup::Found);
+    let names = services(state).map(|service| service.spec.name.as_str());
+    found(("service", Command::service_ls), name, lookup, names)
+}
+
+/// Finds the service that the name of a container stands for. Unlike Docker, a cluster admits the same name in several stacks.
+fn by_container_name(state: &State, name: &str) -> Result<Option<Arc<Service>>, Refusal> {
+    let mut matching: Vec<&Arc<Service>> = services(state)
+        .filter(|service| service.spec.has_container_name(name))
+        .collect();
+    if matching.len() > 1 {
+        let names = api::text::few(matching.iter().map(|service| service.spec.name.as_str()));
+        return Err(Refusal::invalid(message!(
+            "several services have the container name {name}: {names}";
+            "give the name of a service"
+        )));
+    }
+    Ok(matching.pop().cloned())
+}
+
+/// Finds a service or a task by the name that Compose would give its container. The cluster's own names and ids come first.
+fn by_compose_name(state: &State, text: &str) -> Result<Option<Target>, Refusal> {
+    let is_long = text.len() >= SHORT_ID_LEN;
+    let is_service = matches!(state.find_service(text), Lookup::Found(service) if is_long || service.spec.name == text);
+    let is_task =
+        matches!(state.find_task(text), Lookup::Found(task) if is_long || task.name() == text);
+    if is_service || is_task {
+        return Ok(None);
+    }
+    if let Some(service) = by_container_name(state, text)? {
+        return Ok(Some(Target::Service(service)));
+    }
+    Ok(by_replica_name(state, text).map(Target::Task))
+}
+
+/// Finds the task with a name such as `shop-web-2`.
+fn by_replica_name(state: &State, name: &str) -> Option<Arc<Task>> {
+    let slot: u32 = name.rsplit_once('-')?.1.parse().ok()?;
+    let service = services(state).find(|service| {
+        let container = service.spec.compose_container(slot);
+        container.is_some_and(|container| container.name == name)
+    })?;
+    match state.find_task(&format!("{}.{slot}", service.spec.name)) {
+        Lookup::Found(task) => Some(task),
+        Lookup::Missing | Lookup::Ambiguous(_) => None,
+    }
 }
 
 /// Finds a network.
@@ -120,6 +177,17 @@ pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
 
 /// Finds a task.
 pub fn task(state: &State, text: &str) -> Result<Arc<Task>, Refusal> {
+    let named = match by_compose_name(state, text)? {
+        Some(Target::Task(task)) => Some(task),
+        Some(Target::Service(service)) => state
+            .tasks_of_service(service.id)
+            .max_by_key(|task| (task.is_running(), task.node.is_some(), task.meta.created_at))
+            .cloned(),
+        None => None,
+    };
+    if let Some(task) = named {
+        return Ok(task);
+    }
     let names: Vec<String> = state.tasks().values().map(|t| t.name()).collect();
     let names = names.iter().map(String::as_str);
     found(
@@ -139,6 +207,9 @@ pub enum Target {
 
 /// Finds a service or a task.
 pub fn target(state: &State, text: &str) -> Result<Target, Refusal> {
+    if let Some(target) = by_compose_name(state, text)? {
+        return Ok(target);
+    }
     let (service, task) = (state.find_service(text), state.find_task(text));
     match (service, task) {
         (Lookup::Found(service), _) if service.spec.name == text => Ok(Target::Service(service)),

@@ -60,6 +60,8 @@ pub fn create(
         proven: None,
         update: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
     })
 }
 
@@ -115,7 +117,7 @@ fn check_stopped(state: &State, service: &Service) -> Result<(), Refusal> {
     let has_task = state
         .tasks_of_service(service.id)
         .any(|it| may_run(state, it));
-    if service.spec.mode.replicas() != Some(0) || has_task {
+    if !service.is_off() || has_task {
         return Err(Refusal::first(message!(
             "service {name} is exclusive, so no command may run beside its task";
             "use {command}," => exec(&name);
@@ -129,7 +131,8 @@ fn check_stopped(state: &State, service: &Service) -> Result<(), Refusal> {
 pub fn check_exclusive(state: &State, ops: &[Op]) -> Result<(), Refusal> {
     let specs = ops.iter().filter_map(|op| match op {
         Op::CreateService(service) => Some(&service.spec),
-        Op::UpdateService { spec, .. } => Some(&**spec),
+        Op::UpdateService { spec, .. } if !state.is_stopped(&spec.name) => Some(&**spec),
+        Op::SetStop { id, stop: None } => state.services().get(id).map(|service| &service.spec),
         _ => None,
     });
     specs

@@ -57,6 +57,8 @@ pub fn service(id: u128, name: &str) -> Service {
         previous: None,
         proven: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
         update: None,
         vips: BTreeMap::new(),
     }

@@ -198,6 +198,11 @@ fn resolve(state: &State, text: &str, worker: Option<NodeId>) -> Result<Place, R
         Target::Task(task) => task,
         Target::Service(service) => {
             let name = &service.spec.name;
+            if service.is_stopped() {
+                return Err(Refusal::first(
+                    message!("service {name} is stopped"; "start it with {command}" => container_start(&name)),
+                ));
+            }
             state
                 .tasks_of_service(service.id)
                 .filter(|task| runs(task))

@@ -54,6 +54,7 @@ mod stack_locks;
 mod stack_view;
 mod stacks;
 mod status;
+mod stops;
 mod tasks;
 mod texts;
 mod tunnel;

@@ -99,7 +99,7 @@ fn hide_spec(spec: &mut ServiceSpec, found: &mut Vec<String>) {
     let ServiceSpec {
         docker_form, registry_auth, template, name: _, stack: _, labels: _, mode: _, endpoint_mode: _, ports: _, ingress_ports: _,
         port_access: _, routes: _, depends_on: _, update: _, rollback: _, job: _, gives_up: _, may_finish: _, schedule: _, addresses: _,
-        max_concurrent: _, platforms: _, variables: _,
+        max_concurrent: _, platforms: _, variables: _, container_name: _, expose: _,
     } = spec;
     // The form repeats parts of the spec as Docker's client wrote them.
     (*docker_form, *registry_auth) = (None, None);

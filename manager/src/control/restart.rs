@@ -5,8 +5,8 @@ use api::message;
 use api::model::Service;
 use api::proto::{self, RestartServiceRequest};
 use api::state::Op;
-use planner::lookup;
 use planner::refusal::Refusal;
+use planner::{lookup, stops};
 use tonic::Status;
 
 pub async fn restart(
@@ -18,7 +18,7 @@ pub async fn restart(
             let service = lookup::service(&control.visible(state), &request.service)?;
 
             Ok(Change {
-                ops: vec![restarting(&service)?],
+                ops: restarting(&service)?,
                 answer: service.id,
             })
         })
@@ -26,21 +26,16 @@ pub async fn restart(
     services::get(control, |state| state.services().get(&id).cloned())
 }
 
-/// Returns the change that replaces all tasks by the service's update policy. They keep their image.
-fn restarting(service: &Service) -> Result<Op, Refusal> {
-    let mut spec = service.spec.clone();
+/// Returns the change that replaces all tasks by the service's update policy, and starts a stopped service. They keep their image.
+fn restarting(service: &Service) -> Result<Vec<Op>, Refusal> {
+    let spec = &service.spec;
     if spec.schedule.is_some() {
         return Err(Refusal::invalid(message!(
             "service {} runs on a schedule", spec.name;
             "{command} runs it now" => service_run(&spec.name)
         )));
     }
-    spec.template.force = spec.template.force.wrapping_add(1);
-    Ok(Op::UpdateService {
-        id: service.id,
-        spec: Box::new(spec),
-        vips: service.vips.clone(),
-        at_revision: service.meta.revision,
-        update: None,
-    })
+    let mut ops = vec![stops::replacement(service)];
+    ops.extend(stops::start(service));
+    Ok(ops)
 }

@@ -5,7 +5,7 @@ use super::{
     cluster, container_addresses, disks, dns, doctor, events, exec, findings, history, images,
     logins, logs, networks, node_work, nodes, one_off, payloads, rebalance, redact, releases,
     repositories, restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks,
-    status, tasks, texts, tunnel, uploads, users, volumes, worker_view,
+    status, stops, tasks, texts, tunnel, uploads, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::Streaming;
@@ -169,6 +169,8 @@ delegate! {
     route_logs(RouteLogsRequest) -> ReplyStream<RouteRequests> = routes::logs => while_admitted,
     get_route_ca(GetRouteCaRequest) -> RouteCa = certificates::ca,
     retry_certificate(RetryCertificateRequest) -> CertificateRow = certificates::retry,
+    stop_services(StopServicesRequest) -> SelectedServices = stops::stop,
+    start_services(StartServicesRequest) -> SelectedServices = stops::start,
     restart_service(RestartServiceRequest) -> Service = restart::restart => redact::service => texts::hidden,
     list_findings(ListFindingsRequest) -> Findings = findings::list => texts::hidden,
     add_user(AddUserRequest) -> UserRow = users::add,

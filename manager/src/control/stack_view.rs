@@ -109,6 +109,7 @@ pub fn status(control: &Control, status: ClusterStatus) -> ClusterStatus {
         level: status.level,
         findings: status.findings,
         healths: status.healths,
+        services_stopped: status.services_stopped,
         ..ClusterStatus::default()
     }
 }

@@ -44,12 +44,23 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
                 })
                 .map(|it| api::proto::Health::from(severities.health(it)).into())
                 .collect(),
+            services_stopped: stopped_services(control, &state),
             stale: control.stale,
             answered_by: convert::id_bytes(control.local.id.0),
             ..summary(&state, facts)
         };
         with_findings(status, &found)
     }))
+}
+
+/// Returns the names of the stopped services that the caller may see.
+fn stopped_services(control: &Control, state: &State) -> Vec<String> {
+    let mut names: Vec<String> = lookup::services(state)
+        .filter(|service| service.is_stopped() && control.sees(service.spec.stack.as_deref()))
+        .map(|service| service.spec.name.clone())
+        .collect();
+    names.sort_unstable();
+    names
 }
 
 /// Adds the findings, and the texts that clients of earlier releases print in their place.

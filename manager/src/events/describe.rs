@@ -341,6 +341,14 @@ fn service(old: Option<&Service>, new: Option<&Service>) -> Vec<ClusterEvent> {
     if let Some(change) = events.first_mut() {
         change.starts_update = is_new_update && state(new) == Some(UpdateState::Updating);
     }
+    if old.is_stopped() != new.is_stopped() {
+        let action = if new.is_stopped() {
+            "stopped"
+        } else {
+            "started"
+        };
+        events.push(event(action, ""));
+    }
     let status = new.update.as_ref().filter(|_| state(old) != state(new));
     if let Some(update) = status {
         let action = match update.state {

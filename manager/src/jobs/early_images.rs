@@ -27,6 +27,7 @@ fn changes_image(service: &Service) -> bool {
         .update
         .as_ref()
         .is_some_and(|it| it.state == UpdateState::Updating)
+        && !service.is_stopped()
         && new.is_some()
         && service
             .templates()

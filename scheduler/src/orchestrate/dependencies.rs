@@ -3,6 +3,7 @@
 //! | The next task is | It waits for |
 //! | --- | --- |
 //! | the service's first | each dependency to start, become healthy or complete |
+//! | the first after a stop | each dependency to run now |
 //! | the first of an update | jobs, and the new tasks of dependencies that changed with it or later, also behind unchanged ones |
 //! | the first of a rollback | the same, except jobs |
 //! | the successor of one whose machine restarted | each dependency to run now, for a limited time |
@@ -27,6 +28,11 @@ pub(crate) fn wait(state: &State, service: &Service) -> Option<Message> {
 pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a Dependency> {
     let mut dependencies = service.spec.depends_on.iter().peekable();
     dependencies.peek()?;
+    if service.is_resuming
+        && let Some(on) = awaited_after_stop(state, service)
+    {
+        return Some(on);
+    }
     let begun = || {
         state
             .tasks_of_service(service.id)
@@ -79,6 +85,34 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         }
     }
     None
+}
+
+/// Returns the first dependency that doesn't run yet. A completed job doesn't run again, so its own dependencies take its place.
+fn awaited_after_stop<'a>(state: &'a State, service: &'a Service) -> Option<&'a Dependency> {
+    let own = service.spec.depends_on.iter();
+    let of_jobs = own
+        .clone()
+        .filter(|on| on.condition == DependencyCondition::Completed)
+        .filter_map(|on| state.service_by_name(&on.service))
+        .flat_map(|job| &job.spec.depends_on);
+    own.chain(of_jobs)
+        .filter(|on| on.condition != DependencyCondition::Completed)
+        .find(|on| !runs_now(state, on))
+}
+
+/// Returns true if a dependency is met by a task that runs or has completed, or needs no task.
+fn runs_now(state: &State, on: &Dependency) -> bool {
+    let Some(other) = state.service_by_name(&on.service) else {
+        return true;
+    };
+    let needs_health = on.condition == DependencyCondition::Healthy;
+    other.is_off()
+        || other.spec.job
+        || state.tasks_of_service(other.id).any(|task| {
+            state.is_ready(task)
+                || task.status.state == TaskState::Complete
+                || (!needs_health && (task.is_running() || task.is_starting()))
+        })
 }
 
 /// Returns the dependency that the successor of `last` waits for after an outage, and the time at which that may change.
@@ -164,13 +198,16 @@ fn counts(task: &Task) -> bool {
         && task.status.state != TaskState::Orphaned
 }
 
-/// Returns true once a service no longer has to wait for a dependency. Nothing waits for a service that was removed, has
-/// no desired tasks or runs on a schedule. With `only_current`, tasks of earlier configurations don't count.
+/// Returns true once a service no longer has to wait for a dependency. Nothing waits for a service that was removed, is
+/// stopped, has no desired tasks or runs on a schedule. With `only_current`, tasks of earlier configurations don't count.
 fn is_met(state: &State, on: &Dependency, only_current: bool) -> bool {
     let service = state.service_by_name(&on.service);
     let Some(service) = service.filter(|service| service.spec.schedule.is_none()) else {
         return true;
     };
+    if service.is_stopped() {
+        return true;
+    }
     let tasks = || {
         let tasks = state.tasks_of_service(service.id);
         tasks.filter(|task| task.desired != TaskState::Remove)

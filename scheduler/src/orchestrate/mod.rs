@@ -17,6 +17,7 @@ mod runs;
 mod scheduled;
 mod slot;
 mod stop_order;
+mod stopped;
 mod successor;
 mod teardown;
 mod update;
@@ -44,6 +45,9 @@ pub(crate) fn plan<'v, 'a>(
     service: ServiceTasks<'v, 'a>,
     now: Timestamp,
 ) -> Plan<'v, 'a> {
+    if stopped::keeps_slots(service.service) {
+        return stopped::plan(view.state, service);
+    }
     let cluster = view.state.cluster();
     let history = cluster.map_or_else(
         || ClusterSpec::default().task_history,

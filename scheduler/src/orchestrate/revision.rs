@@ -9,7 +9,7 @@
 //! | ran the proven revision last, or belongs to a paused update | proven | current |
 //! | any other | current | proven, if the slot has run that |
 //!
-//! So a service that was scaled to 0 for a migration doesn't start with the old revision while the migration runs.
+//! So a service that was stopped or scaled to 0 for a migration doesn't start with the old revision while the migration runs.
 
 use super::dependencies;
 use super::plan::{Attempt, Plan, TaskRequest, shut_down};
@@ -39,12 +39,18 @@ impl<'a> Fallback<'a> {
         if api::sabotage::has(api::sabotage::Bug::NoWayBack) {
             return None;
         }
+        let proven = state
+            .fallback(current)
+            .filter(|_| crate::releases::wait_message(state, current).is_none())?;
+        let waits = dependencies::wait(state, current).is_some();
+        // After a stop, the proven revision would start before its database, or during a migration.
+        if waits && current.is_resuming && current.paused().is_none() {
+            return None;
+        }
         Some(Self {
-            proven: state
-                .fallback(current)
-                .filter(|_| crate::releases::wait_message(state, current).is_none())?,
+            proven,
             current,
-            waits: dependencies::wait(state, current).is_some(),
+            waits,
         })
     }
 

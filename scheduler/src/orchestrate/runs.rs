@@ -31,6 +31,11 @@ pub fn run_now(service: &Service, now: Timestamp) -> Result<(Op, JobRun), Messag
             message!("service {name} has no schedule"; "{command} starts its tasks again" => service_restart(&name)),
         );
     };
+    if service.is_stopped() {
+        return Err(
+            message!("job {name} is stopped"; "resume it with {command}" => container_start(&name)),
+        );
+    }
     if service.spec.due_times().is_none() {
         return Err(
             message!("job {name} is suspended"; "resume it with {command}" => service_scale(&name, 1)),

@@ -30,7 +30,9 @@ pub(super) fn plan<'v, 'a>(
     };
     end_past_tasks(&mut plan, stored);
     let mut runs = stored.clone();
-    if service.spec.due_times().is_none() {
+    if service.is_stopped() {
+        runs::stop_all(&mut runs, "the job was stopped", now);
+    } else if service.spec.due_times().is_none() {
         runs::stop_all(&mut runs, "the job was scaled to 0", now);
     } else {
         for run in runs.list.iter_mut().filter(|run| run.is_running()) {

@@ -111,7 +111,11 @@ pub(super) fn event(
         .record::<Release>(&release.record_name())?
         .meta
         .updated_at;
-    if now.since_ms(succeeded_at) >= WINDOW_MS {
+    // A program may crash because a user has stopped its database.
+    let has_stopped_service = state
+        .services_of_stack(&release.stack)
+        .any(|service| service.is_stopped());
+    if now.since_ms(succeeded_at) >= WINDOW_MS || has_stopped_service {
         return None;
     }
     let crashing = watch

@@ -53,6 +53,13 @@ pub(super) fn watched(
     now: Timestamp,
 ) -> (ServiceProgress, Option<Timestamp>) {
     let spec = &service.spec;
+    if service.is_stopped() {
+        let progress = ServiceProgress {
+            surplus: occupying_tasks(state, service),
+            ..at_stage(Stage::Works, FailureCause::None, String::new())
+        };
+        return (progress, None);
+    }
     if spec.schedule.is_some() || service.is_skipped() {
         return (
             at_stage(Stage::Works, FailureCause::None, String::new()),
@@ -76,10 +83,22 @@ pub(super) fn watched(
             ..judge.pause(update, progress.stage, &tasks)
         };
     }
-    let occupying = tasks.iter().filter(|it| judge.occupies(it)).count();
-    let occupying = u32::try_from(occupying).unwrap_or(u32::MAX);
-    progress.surplus = occupying.saturating_sub(state.desired_tasks(service));
+    progress.surplus = occupying_tasks(state, service).saturating_sub(state.desired_tasks(service));
     (progress, next)
+}
+
+fn occupying_tasks(state: &State, service: &Service) -> u32 {
+    let tasks = state.tasks_of_service(service.id);
+    let count = tasks.filter(|task| occupies(state, task)).count();
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+/// Returns true if a task has or gets a container on a node that is not down.
+fn occupies(state: &State, task: &Task) -> bool {
+    let node = task.node.and_then(|id| state.nodes().get(&id));
+    node.is_some_and(|node| node.status.state != NodeState::Down)
+        && !task.status.state.is_ended()
+        && !task.is_prefetch()
 }
 
 struct Judge<'a> {
@@ -113,7 +132,7 @@ impl Judge<'_> {
             wanted => wanted,
         };
         let is_updating = service.update.iter().any(|it| !it.state.has_ended());
-        let is_earlier = |it: &&Task| self.occupies(it) && !state.is_current(service, it);
+        let is_earlier = |it: &&Task| occupies(state, it) && !state.is_current(service, it);
         let least = match is_updating {
             _ if is_unplanned || slots.len() < wanted => Stage::Waiting,
             true if tasks.iter().any(is_earlier) => Stage::Waiting,
@@ -295,14 +314,6 @@ impl Judge<'_> {
             service.spec.name
         ));
         at_stage(stage, cause, text)
-    }
-
-    /// Returns true if a task has or gets a container on a node that is not down.
-    fn occupies(&self, task: &Task) -> bool {
-        let node = task.node.and_then(|id| self.state.nodes().get(&id));
-        node.is_some_and(|it| it.status.state != NodeState::Down)
-            && !task.status.state.is_ended()
-            && !task.is_prefetch()
     }
 
     /// Returns a line such as `shop_web.1 on node1 failed: exit code 1`.

@@ -3,7 +3,7 @@
 use super::progress::watched;
 use crate::orchestrate::removal;
 use api::findings::has_no_node;
-use api::model::{Service, ServiceSpec, ServiceStage, Timestamp};
+use api::model::{ReleaseResult, Service, ServiceSpec, ServiceStage, Timestamp};
 use api::state::{Op, State};
 
 /// Returns the removals that are due, and the time at which further ones may be. A service that a user has mended by hand counts
@@ -36,6 +36,8 @@ pub(crate) fn removals(state: &State, now: Timestamp) -> (Vec<[Op; 2]>, Option<T
             times.extend(at);
             let is_undone = !service.spec.template.follows(&spec.template)
                 && service.update.iter().any(|it| it.state.is_rollback());
+            // A stop has ended the release before this service could work.
+            have_worked &= !service.is_stopped() || release.result == ReleaseResult::Deploying;
             have_worked &= progress.stage == ServiceStage::Works
                 && !is_undone
                 && !release.untried.contains(&spec.name);

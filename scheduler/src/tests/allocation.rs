@@ -198,6 +198,8 @@ fn addresses_come_from_the_range_without_reserved_ones() {
             previous: None,
             proven: None,
             runs: None,
+            stop: None,
+            is_resuming: false,
             update: None,
             vips,
         }))]);
@@ -388,6 +390,8 @@ fn a_service_keeps_its_virtual_addresses() {
         previous: None,
         proven: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
         update: None,
         vips: first.clone(),
     };

@@ -225,6 +225,8 @@ impl TestCluster {
             previous: None,
             proven: None,
             runs: None,
+            stop: None,
+            is_resuming: false,
             update: None,
             vips: BTreeMap::new(),
         };

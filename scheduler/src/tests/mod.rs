@@ -31,6 +31,7 @@ mod scaling;
 mod schedules;
 mod standbys;
 mod stop_order;
+mod stops;
 mod successors;
 mod teardown;
 mod updates;

@@ -23,6 +23,8 @@ enum Step {
     Scale(usize, u32),
     Update(usize, usize),
     Remove(usize),
+    /// Stops a service, or starts it if it is stopped.
+    Stop(usize),
     Rebalance,
 }
 
@@ -41,6 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (n(), 0u32..8).prop_map(|(s, r)| Step::Scale(s, r)),
         1 => (n(), n()).prop_map(|(s, u)| Step::Update(s, u)),
         1 => n().prop_map(Step::Remove),
+        2 => n().prop_map(Step::Stop),
         1 => Just(Step::Rebalance),
     ]
 }
@@ -261,6 +264,12 @@ impl Run {
             Step::Rebalance => {
                 let ops = crate::rebalance::plan(&cluster.state, |_| true).ops(cluster.now);
                 cluster.apply(ops);
+            }
+            Step::Stop(n) => {
+                let id = self.services[n % self.services.len()];
+                let is_stopped = cluster.state.services()[&id].is_stopped();
+                let stop = (!is_stopped).then(ServiceStop::default);
+                cluster.apply(vec![Op::SetStop { id, stop }]);
             }
             Step::Remove(n) => {
                 if self.services.len() > 1 {
@@ -506,6 +515,13 @@ proptest! {
         for id in run.cluster.state.nodes().keys().copied().collect::<Vec<_>>() {
             run.cluster.set_node(id, NodeState::Ready);
             run.cluster.update_node(id, |spec| *spec = NodeSpec::default());
+        }
+        run.cluster.settle();
+        for id in run.services.clone() {
+            if run.cluster.state.services()[&id].is_stopped() {
+                assert_eq!(run.cluster.live(id), []);
+                run.cluster.apply(vec![Op::SetStop { id, stop: None }]);
+            }
         }
         run.cluster.settle();
         for volume in run.cluster.state.volumes().clone().values() {

@@ -409,3 +409,20 @@ fn each_run_returns_to_the_data_of_the_last() {
             .contains("has the data of volume data")
     );
 }
+
+#[test]
+fn a_stopped_job_ends_its_run_and_makes_up_no_due_time() {
+    let mut cluster = cluster(|_| {});
+    at(&mut cluster, 5);
+    let stop = Some(ServiceStop::default());
+    cluster.apply(vec![Op::SetStop { id: JOB, stop }]);
+    assert_eq!(at(&mut cluster, 6), None);
+    assert!(cluster.live(JOB).is_empty());
+    at(&mut cluster, 21);
+    cluster.apply(vec![Op::SetStop {
+        id: JOB,
+        stop: None,
+    }]);
+    assert_eq!(at(&mut cluster, 21), Some(Timestamp(25 * MINUTE)));
+    assert_eq!(shown(&cluster), "5 stopped");
+}

@@ -457,7 +457,7 @@ fn works_at(state: &State, observed: &Observed<'_>, name: &str, on: NodeId) -> O
             task.status.message.reason() == Some(api::model::Reason::StoppedForCopy)
                 && state.is_current(service, task)
         });
-        if is_stopped || service.spec.job || service.spec.mode.replicas() == Some(0) {
+        if is_stopped || service.spec.job || service.is_off() {
             continue;
         }
         let tasks = state.tasks_of_service(service.id);

@@ -57,7 +57,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         needs_plugins: services()
             .any(|service| service.spec.template.plugin_mounts().next().is_some()),
         scheduled_jobs: services()
-            .filter(|service| service.spec.schedule.is_some())
+            .filter(|service| service.spec.schedule.is_some() || service.is_stopped())
             .map(|service| service.id)
             .collect(),
         images: services()

@@ -36,6 +36,7 @@ pub(crate) const SERVICE: Keys = Keys {
         "dns_opt",
         "dns_search",
         "domainname",
+        "expose",
         "external_links",
         "extra_hosts",
         "gpus",
@@ -80,8 +81,6 @@ pub(crate) const SERVICE: Keys = Keys {
         "x-routes",
     ],
     ignored: &[
-        // Services on the same network reach all of each other's ports.
-        ("expose", ""),
         // For `docker compose watch` and for the output of `docker compose up`.
         ("develop", ""),
         ("attach", ""),

@@ -8,6 +8,7 @@ pub(super) mod deploy;
 mod device_requests;
 mod devices;
 mod environment;
+mod expose;
 mod generic_resources;
 mod healthcheck;
 mod hosts;
@@ -131,6 +132,7 @@ pub(super) fn read<'n>(
                 (spec.ports, spec.ingress_ports, spec.port_access) =
                     (ports.host, ports.ingress, ports.access);
             }
+            "expose" => spec.expose = expose::read(key),
             "restart" => spec.template.restart = deploy::restart(report, key),
             "scale" => spec
                 .mode
@@ -163,8 +165,9 @@ pub(super) fn read<'n>(
                 PayloadKind::Config,
                 report,
             )),
+            "container_name" => spec.container_name = network_mode::container_name(key),
             // Read together below.
-            "networks" | "network_mode" | "container_name" | "build" => {}
+            "networks" | "network_mode" | "build" => {}
             _ => {
                 let known = process::read(report, key, container)
                     || hosts::read(report, key, container)

@@ -6,7 +6,7 @@ use crate::keys;
 use crate::names;
 use crate::networks::{BRIDGE, Predefined};
 use api::model::{NetworkMode, ServiceSpec};
-use api::yaml::shorten;
+use api::yaml::{Value, shorten};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -92,6 +92,14 @@ pub(super) fn read<'n>(
         joined = Joined::default();
     }
     joined
+}
+
+/// Reads `container_name:`. [`more_names`] refuses an invalid one where it has to be a DNS name.
+pub(super) fn container_name(field: &Field<'_>) -> Option<String> {
+    let (Value::Number(name, _) | Value::Text(name)) = &field.node.value else {
+        return None;
+    };
+    (!name.is_empty() && names::check_alias(name).is_ok()).then(|| name.clone())
 }
 
 /// Returns the names that a service has on all its networks because of `container_name`, `hostname` and links.

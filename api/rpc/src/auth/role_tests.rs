@@ -8,7 +8,8 @@ const OF_OWN_STACKS: &str = "Events GetHistory GetRouteStats GetStatus ListFindi
     ListServices ListSources ListStacks ListTasks ListVolumes Logs";
 const OF_THE_CLUSTER: &str = "GetCa GetMove GetRestore InspectCluster ListBackups ListBlobs \
     ListRepositories ListSnapshots MeasureDisks RouteLogs";
-const OF_OPERATORS: &str = "RestartService RollbackService RollbackStack ScaleService";
+const OF_OPERATORS: &str =
+    "RestartService RollbackService RollbackStack ScaleService StartServices StopServices";
 const OF_DEPLOYERS: &str = "ReadSourceOutput RollbackStack RunCommand UploadSource";
 
 #[test]

@@ -151,6 +151,8 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/GetRouteCa", Access::Operate, Change),
     ("Control/RetryCertificate", Access::Operate, Change),
     ("Control/RestartService", Access::Operate, Maintain),
+    ("Control/StopServices", Access::Operate, Maintain),
+    ("Control/StartServices", Access::Operate, Maintain),
     ("Control/ListFindings", Access::Read, View),
     ("Control/AddUser", Access::Operate, Change),
     ("Control/UpdateUser", Access::Operate, Change),

@@ -73,6 +73,9 @@ impl Run<'_> {
                 );
             }
         }
+        if task.node.is_some() {
+            self.end_resuming(task.service);
+        }
         task.meta = self.new_meta();
         let event = self.state.set_task(task.id, Some(Arc::new(task)));
         self.events.push(event);
@@ -94,6 +97,7 @@ impl Run<'_> {
             );
         }
         self.check_place(id, node, &addresses, &ports)?;
+        self.end_resuming(old.service);
         let status = TaskStatus {
             state: TaskState::Assigned,
             at: self.at,

@@ -138,6 +138,8 @@ pub(super) fn service(id: u128, spec: ServiceSpec, vips: BTreeMap<NetworkId, Ipv
         previous: None,
         proven: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
         update: None,
         vips,
     }

@@ -1,11 +1,13 @@
 //! Finds the jobs that a change would run.
 
 use crate::refusal::{Refusal, denied};
+use crate::shortage;
 use api::model::{Service, ServiceId, Timestamp};
 use api::state::{Op, State, Transaction};
 
 /// Refuses a transaction that would run a job.
 pub fn refuse(before: &State, ops: &[Op], now: Timestamp) -> Result<(), Refusal> {
+    refuse_stops(before, ops, now)?;
     let changed: Vec<ServiceId> = ops.iter().filter_map(changed_job).collect();
     if changed.is_empty() {
         return Ok(());
@@ -26,6 +28,31 @@ pub fn refuse(before: &State, ops: &[Op], now: Timestamp) -> Result<(), Refusal>
         }
     }
     Ok(())
+}
+
+/// Refuses to stop or start a job that still has work. The start would repeat a migration that the stop has interrupted.
+fn refuse_stops(state: &State, ops: &[Op], now: Timestamp) -> Result<(), Refusal> {
+    for op in ops {
+        if let Op::SetStop { id, .. } = op
+            && let Some(job) = state.services().get(id)
+            && job.spec.job
+            && (job.spec.schedule.is_some() || !is_done(state, job, now))
+        {
+            return Err(denied(format!(
+                "service {} is a job, and only an admin may stop or start it",
+                job.spec.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn is_done(state: &State, job: &Service, now: Timestamp) -> bool {
+    let started = Service {
+        stop: None,
+        ..job.clone()
+    };
+    shortage::completed(state, job, now) >= state.desired_tasks(&started)
 }
 
 fn changed_job(op: &Op) -> Option<ServiceId> {

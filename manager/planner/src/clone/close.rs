@@ -159,8 +159,8 @@ impl Closer<'_> {
         #[rustfmt::skip]
         let ServiceSpec {
             name, mode, endpoint_mode, mut template, registry_auth, mut depends_on, update, rollback, job, gives_up, may_finish, max_concurrent,
-            platforms, variables,
-            stack: _, labels: _, ports: _, ingress_ports: _, port_access: _, routes: _, schedule: _, addresses: _, docker_form: _,
+            platforms, variables, expose,
+            container_name: _, stack: _, labels: _, ports: _, ingress_ports: _, port_access: _, routes: _, schedule: _, addresses: _, docker_form: _,
         } = old.spec.clone();
         isolate(&mut template, Purpose::Clone);
         for mount in &mut template.container.mounts {
@@ -183,6 +183,7 @@ impl Closer<'_> {
         let spec = ServiceSpec {
             name: self.own(&name), stack: Some(self.name.into()),
             mode, endpoint_mode, template, registry_auth, depends_on, update, rollback, job, gives_up, may_finish, max_concurrent, platforms, variables,
+            expose,
             ..ServiceSpec::default()
         };
         StackService {

@@ -150,7 +150,7 @@ fn count_tasks(
     if new.is_some_and(|new| new.spec.due_times().is_some()) && old.is_none_or(is_scheduled) {
         return;
     }
-    if new.is_some_and(Service::is_skipped) {
+    if new.is_some_and(|new| new.is_skipped() || new.is_stopped()) {
         return;
     }
     let is_live = |task: &&std::sync::Arc<api::model::Task>| {
@@ -253,6 +253,15 @@ fn service(state: &State, spec: &ServiceSpec) -> Settings {
             access.protocol.as_str()
         );
         settings.insert((key, String::new()), access.allow.join(", "));
+    }
+    for ports in std::mem::take(&mut spec.expose) {
+        let protocol = ports.protocol.as_str();
+        let text = if ports.first == ports.last {
+            format!("{}/{protocol}", ports.first)
+        } else {
+            format!("{}-{}/{protocol}", ports.first, ports.last)
+        };
+        settings.insert(("expose".into(), text.clone()), text);
     }
     // These follow from other settings.
     spec.gives_up = false;

@@ -98,7 +98,7 @@ impl Plan {
         if before.level() >= LEVEL_0_6 {
             release.watch = std::mem::take(&mut self.watch);
             if let Some(measured) = &author.site {
-                watch::add_site(before, &mut release, measured);
+                watch::add_site(before, &self.state, &mut release, measured);
             }
         }
         if before.level() >= LEVEL_0_7 {
@@ -127,8 +127,10 @@ impl Plan {
     fn repeat(&mut self, before: &State, newest: &Release, notices: BTreeSet<u64>) {
         let mut next = newest.clone();
         next.notices = notices;
-        if newest.result == ReleaseResult::Failed {
-            let untried = changed_routes(before, newest);
+        let mut names = newest.services.iter().map(|spec| &spec.name);
+        let has_stopped_service = names.any(|name| self.state.is_stopped(name));
+        if newest.result == ReleaseResult::Failed && !has_stopped_service {
+            let untried = changed_routes(&self.state, newest);
             next = transition(&next, Event::Retried { untried }, self.at);
         }
         if next != *newest {
@@ -280,7 +282,7 @@ fn changed_routes(state: &State, release: &Release) -> Vec<String> {
     let is_changed = |spec: &&ServiceSpec| {
         let known = worked.and_then(|it| it.service(&spec.name));
         match known.filter(|it| it.template == spec.template) {
-            _ if spec.mode.replicas() == Some(0) => false,
+            _ if spec.mode.replicas() == Some(0) || state.is_stopped(&spec.name) => false,
             Some(known) => spec.routes_beyond(known).next().is_some(),
             None => spec.served_routes().next().is_some(),
         }

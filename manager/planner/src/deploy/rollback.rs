@@ -296,6 +296,12 @@ impl Plan {
                         "{url} stays down, because {name} was scaled to 0.";
                         "To start it: {command}" => service_scale(&name, count.into())
                     ));
+                } else if self.state.is_stopped(name) {
+                    self.reply.urls.retain(|other| *other != url);
+                    self.reply.add_remark(warning!(
+                        "{url} stays down, because {name} is stopped.";
+                        "To start it: {command}" => container_start(&name)
+                    ));
                 }
             }
         }

@@ -41,6 +41,9 @@ pub fn switch(
             plan.put_service(spec, ServiceId(new_id()));
         }
         plan.finish_routes(state, stack.services.keys());
+        for name in &release.starts {
+            plan.start(name);
+        }
     }
     let mut plan = plan.result()?;
     plan.apply(state, release.clone());
@@ -154,6 +157,7 @@ impl Plan {
         let is_rollback = release.restores.is_some();
         let mut next = Release {
             phase: ReleasePhase::Preparing,
+            starts: self.starts.clone(),
             ..release.clone()
         };
         if !is_rollback {

@@ -210,6 +210,8 @@ fn objects_of_other_stacks_are_refused_and_all_problems_reported() {
         previous: None,
         proven: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
         update: None,
         vips: BTreeMap::new(),
     };

@@ -21,8 +21,13 @@ pub(super) fn of_file(stack: &StackSpec) -> ReleaseWatch {
     watch
 }
 
-/// Adds the routes and ports of a release, each with its answer before the release.
-pub(super) fn add_site(before: &State, release: &mut Release, measured: &Measurement) {
+/// Adds the routes and ports of a release, each with its answer before the release. Leaves out the services that are stopped `after` it.
+pub(super) fn add_site(
+    before: &State,
+    after: &State,
+    release: &mut Release,
+    measured: &Measurement,
+) {
     // A site that the last release has broken would otherwise excuse this one.
     let last = before.applied_releases(&release.stack).next();
     let unfinished = last
@@ -30,7 +35,11 @@ pub(super) fn add_site(before: &State, release: &mut Release, measured: &Measure
         .map(|last| &last.watch);
 
     let watch = &mut release.watch;
-    let checks: Vec<SiteCheck> = release.services.iter().flat_map(site::checks_of).collect();
+    let running = release
+        .services
+        .iter()
+        .filter(|spec| !after.is_stopped(&spec.name));
+    let checks: Vec<SiteCheck> = running.flat_map(site::checks_of).collect();
     for mut check in checks.iter().cloned() {
         check.before = measured.answer(former_address(&check, &checks, measured).unwrap_or(&check));
         let mut earlier = unfinished.iter().flat_map(|watch| &watch.checks);

@@ -1,5 +1,6 @@
 //! Objects that events may have changed, grouped by the nodes they concern. Pure.
 
+use super::listing;
 use api::model::{
     NetworkId, Node, NodeId, NodeState, RecordKind, Service, ServiceId, Task, TaskId, TaskState,
 };
@@ -47,6 +48,9 @@ impl Batch {
             Event::Service(id, old, new) => {
                 for service in old.iter().chain(new) {
                     self.service(service);
+                }
+                if listing::differs(old.as_deref(), new.as_deref()) {
+                    self.listed_tasks(*id, state);
                 }
                 // The tasks of a removed stack can be reached while their services exist.
                 if new.is_none() {
@@ -100,6 +104,14 @@ impl Batch {
     fn service(&mut self, service: &Service) {
         for network in networks_of(service) {
             self.services.entry(network).or_default().insert(service.id);
+        }
+    }
+
+    fn listed_tasks(&mut self, service: ServiceId, state: &State) {
+        for task in state.tasks_of_service(service) {
+            if let Some(node) = task.node.filter(|_| !task.status.state.is_ended()) {
+                self.tasks.entry(node).or_default().insert(task.id);
+            }
         }
     }
 

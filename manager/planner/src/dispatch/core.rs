@@ -16,9 +16,9 @@ use super::members::MemberList;
 use super::retained::RetainedLists;
 use super::routes::RouteTables;
 use super::view::{self, NetworkTable};
-use super::{encryption, ingress};
+use super::{encryption, ingress, listing};
 use api::convert;
-use api::model::{NetworkId, NodeId, PayloadId, Task, TaskId};
+use api::model::{NetworkId, NodeId, PayloadId, Task, TaskId, TaskListing};
 use api::proto::{Assignments, EndpointKey, Ingress, NodeKeys, ServiceKey};
 use api::state::{Event, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +40,7 @@ struct Session {
 #[derive(Debug)]
 struct Told {
     task: Arc<Task>,
+    listing: Option<TaskListing>,
     /// Payloads of its template, which may be deleted before the task is.
     payloads: BTreeSet<PayloadId>,
 }
@@ -349,8 +350,12 @@ impl Session {
             .get(&id)
             .filter(|task| view::is_assigned(task, node))
             .cloned();
+        let listing = now.as_ref().and_then(|task| listing::of_task(state, task));
         match (now, self.tasks.get(&id)) {
-            (Some(now), was) if was.is_none_or(|was| !same_to_node(&was.task, &now)) => {
+            (Some(now), was)
+                if was
+                    .is_none_or(|was| !same_to_node(&was.task, &now) || was.listing != listing) =>
+            {
                 // A task without a template can't run and is about to be removed.
                 let Some(assigned) = view::assigned_task(state, &now) else {
                     return;
@@ -368,6 +373,7 @@ impl Session {
                     id,
                     Told {
                         task: now,
+                        listing,
                         payloads,
                     },
                 );

@@ -4,6 +4,7 @@ mod batch;
 pub mod core;
 mod encryption;
 mod ingress;
+mod listing;
 pub mod liveness;
 pub mod members;
 pub mod node_health;

@@ -57,6 +57,7 @@ impl RetainedLists {
                         .services_of_stack(&stack.name)
                         .any(|service| adds_to_lists(service))
             }
+            Event::Service(_, Some(old), Some(new)) if old.stop != new.stop => true,
             // Only the runs of a job have changed.
             Event::Service(_, Some(old), Some(new))
                 if old.runs != new.runs && old.spec == new.spec =>

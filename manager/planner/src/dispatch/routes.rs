@@ -185,7 +185,7 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
             (route.strip_path, route.task_https) = dialect(version, &route);
         }
         let sent = served.route.insert((&route).into());
-        if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
+        if service.is_stopped() || (route.error_page.is_some() && service.is_off()) {
             sent.wait_ms = Some(0);
         }
         if let Some(auth) = &route.forward_auth {

@@ -83,6 +83,9 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
             spec.docker_form.is_none() && !spec.labels.contains_key(NO_INIT_LABEL)
         }),
         keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
+        listing: super::listing::of_task(state, task)
+            .as_ref()
+            .map(Into::into),
     })
 }
 
@@ -244,7 +247,7 @@ fn is_being_replaced(state: &State, service: &Service) -> bool {
     let Some(update) = &service.update else {
         return false;
     };
-    if spec.job || spec.mode.replicas() == Some(0) {
+    if spec.job || service.is_off() {
         return false;
     }
     if matches!(

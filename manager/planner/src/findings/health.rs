@@ -49,7 +49,7 @@ impl Severities {
 
     pub fn health(&self, service: &Service) -> Health {
         let spec = &service.spec;
-        if spec.mode.replicas() == Some(0) {
+        if service.is_off() {
             return Health::Stopped;
         }
         let routes = spec.routes.iter().flat_map(|route| {

@@ -10,7 +10,7 @@ const AHEAD_MAX_MS: u64 = 60_000;
 
 pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
     let runs = service.runs.as_ref();
-    let Some(runs) = runs.filter(|_| service.spec.due_times().is_some()) else {
+    let Some(runs) = runs.filter(|_| service.due_times().is_some()) else {
         return Vec::new();
     };
     let (object, name) = (Subject::service(service), &service.spec.name);

@@ -41,6 +41,7 @@ pub fn findings(state: &State) -> Vec<Finding> {
             StrainKind::SlowRoute => slow_route(state, name, &reports),
             _ => state
                 .service_by_name(name)
+                .filter(|service| !service.is_stopped())
                 .and_then(|it| at_limit(it, kind, &reports)),
         });
     }
@@ -48,7 +49,8 @@ pub fn findings(state: &State) -> Vec<Finding> {
 }
 
 fn slow_route(state: &State, url: &str, reports: &[(&Node, &Strain)]) -> Option<Finding> {
-    let spec = &state.route_holder(url)?.spec;
+    let holder = state.route_holder(url);
+    let spec = &holder.filter(|service| !service.is_stopped())?.spec;
     let (_, worst) = reports.iter().max_by_key(|(_, it)| it.amount)?;
     let (now, usual) = (
         format_latency(worst.amount),

@@ -137,6 +137,7 @@ impl<'a> Cluster<'a> {
         let held = self
             .observed
             .writers_of_folders(node)
+            .filter(|service| !service.is_stopped())
             .map(|service| &service.spec);
         let held = held.filter(|spec| {
             spec.mode.replicas() > Some(0) && !spec.job && !spec.template.placement.ignore_volumes

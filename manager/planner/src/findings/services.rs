@@ -56,7 +56,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     );
     // A global service that no node suits is down too.
     let wanted = desired.max(u32::from(is_global && !service.spec.job));
-    if wanted == 0 {
+    if wanted == 0 || service.is_stopped() {
         return None;
     }
     let (mut running, mut completed) = (0_u32, 0_u32);

@@ -63,6 +63,8 @@ impl<'a> Reach<'a> {
             // Tasks follow their services, and the scheduler keeps them with their data.
             Op::CreateTask(_) | Op::AssignTask { .. } | Op::SetTaskDesired { .. } => {}
             Op::SetTaskStatus { .. } | Op::RemoveTask(_) | Op::SetRuns { .. } => {}
+            // A stopped service keeps its mounts, policies and limits.
+            Op::SetStop { .. } => {}
             // Reports of nodes, and the cluster's own bookkeeping.
             Op::SetNodeStatus { .. } | Op::SetNodeCert { .. } | Op::NoteWork(_) | Op::Actor(_) => {}
             Op::SetContainers { .. } | Op::SetProxies { .. } => {}

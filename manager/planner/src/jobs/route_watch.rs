@@ -23,6 +23,7 @@ pub struct Job(pub ServiceId, pub u64);
 
 pub fn is_watched(service: &Service) -> bool {
     service.proven.is_some()
+        && !service.is_stopped()
         && !service.spec.routes.is_empty()
         && service.spec.update.failure_action != FailureAction::Continue
         && service

@@ -153,7 +153,7 @@ impl<'a> Observed<'a> {
     /// Notes the time at which a new configuration has taken effect. Returns false if it hasn't yet.
     fn note_start(&mut self, state: &State, service: &Service, spec: &ServiceSpec) -> bool {
         let is_migration = state.is_awaited_job(service) && !service.is_skipped();
-        if spec.mode.replicas() == Some(0) || (spec.job && !is_migration) {
+        if service.is_stopped() || spec.mode.replicas() == Some(0) || (spec.job && !is_migration) {
             return true;
         }
         let times = state

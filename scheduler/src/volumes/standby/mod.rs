@@ -184,7 +184,7 @@ impl<'a> Set<'a> {
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         let mut services = self.group.services.values();
-        services.any(|service| service.spec.mode.replicas() > Some(0))
+        services.any(|service| service.spec.mode.replicas().is_some() && !service.is_off())
     }
 
     /// Returns the identity of a volume on the set's node.

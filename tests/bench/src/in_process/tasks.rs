@@ -85,6 +85,8 @@ fn service(number: u32, replicas: u32) -> Op {
         previous: None,
         proven: None,
         runs: None,
+        stop: None,
+        is_resuming: false,
         update: None,
         vips: BTreeMap::new(),
     }))

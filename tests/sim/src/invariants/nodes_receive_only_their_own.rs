@@ -38,6 +38,12 @@ pub fn agrees(sum: &Desired, full: &Desired, excused: &mut Excused) -> bool {
         own.earlier_images.clone_from(&due.earlier_images);
         own.may_add_init = due.may_add_init;
         own.awaited_routes.clone_from(&due.awaited_routes);
+        // The first release of a stack and the stack's removal change these names without a change of the service.
+        if let (Some(own), Some(due)) = (&mut own.listing, &due.listing)
+            && own.compose.is_some() != due.compose.is_some()
+        {
+            own.compose.clone_from(&due.compose);
+        }
         // This one is sent with the change that ends the task.
         own.keeps_logs = due.keeps_logs;
     }

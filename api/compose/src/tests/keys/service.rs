@@ -125,7 +125,6 @@ pub(super) fn section() -> Section {
             "configs",
             "runtime",
             "userns_mode",
-            "expose",
             "develop",
             "attach",
         ],

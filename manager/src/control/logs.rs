@@ -1,4 +1,4 @@
-//! Log of a stack, a service or a task, collected from all nodes that have a part of it.
+//! Log of a stack, or of some services and tasks, collected from all nodes that have a part of it.
 //!
 //! One task owns each call. It has one source per task of the cluster, each read by a future of its own through a
 //! bounded queue (see `log_source`), merges them, and stops them when the reader disconnects. The log of a past task is
@@ -7,6 +7,7 @@
 use super::Control;
 use super::log_order::{Merge, Step};
 use super::log_source::{LogSource, Place, place};
+use super::log_tails::LineCounter;
 use super::past_logs::{self, PastLog};
 use super::worker_view::until_strict;
 use crate::ReplyStream;
@@ -21,6 +22,7 @@ use planner::lookup;
 use planner::lookup::Target;
 use planner::refusal::Refusal;
 use raft_store::{WatchEvent, Watcher};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,6 +82,7 @@ pub async fn logs(
         pattern,
         scope,
         past,
+        tails: BTreeMap::new(),
         known: BTreeSet::new(),
         sources: BTreeMap::new(),
         next_source: 0,
@@ -108,14 +111,14 @@ pub fn response(records: ReplyStream<LogRecord>) -> Response<ReplyStream<LogReco
 
 /// Services whose tasks a call reads, also those that appear later.
 enum Scope {
-    Service(ServiceId),
+    Services(Vec<ServiceId>),
     Stack(String),
 }
 
 impl Scope {
     fn services(&self, state: &State) -> Vec<ServiceId> {
         match self {
-            Self::Service(id) => vec![*id],
+            Self::Services(ids) => ids.clone(),
             Self::Stack(name) => state.services_of_stack(name).map(|it| it.id).collect(),
         }
     }
@@ -127,7 +130,7 @@ impl Scope {
 
     fn contains(&self, service: &Service) -> bool {
         match self {
-            Self::Service(id) => service.id == *id,
+            Self::Services(ids) => ids.contains(&service.id),
             Self::Stack(name) => service.spec.stack.as_ref() == Some(name),
         }
     }
@@ -135,41 +138,61 @@ impl Scope {
     /// Returns true while further tasks may appear, or the last ones end.
     fn exists(&self, state: &State) -> bool {
         let is_stored = match self {
-            Self::Service(id) => state.services().contains_key(id),
+            Self::Services(ids) => ids.iter().any(|id| state.services().contains_key(id)),
             Self::Stack(name) => state.stacks().contains_key(name.as_str()),
         };
         is_stored || self.tasks(state).next().is_some()
     }
 }
 
-/// Returns the tasks whose logs are available, and the services to follow unless the target is a task.
+/// Returns the services to follow unless all targets are tasks, and the tasks whose logs are available, the newest first.
 fn resolve(state: &State, request: &LogsRequest) -> Result<(Option<Scope>, Vec<Place>), Refusal> {
-    let all = |scope: Scope| {
-        let places = scope.tasks(state).filter_map(|task| place(state, task));
-        let places = places.take(SOURCES).collect();
-        Ok((Some(scope), places))
+    let mut places = Vec::new();
+    let scope = if request.is_stack {
+        let stack = lookup::stack(state, &request.target)?;
+        Some(Scope::Stack(stack.name.clone()))
+    } else {
+        let mut services = Vec::new();
+        for target in std::iter::once(&request.target).chain(&request.more_targets) {
+            match lookup::target(state, target)? {
+                Target::Service(service) => services.push(service.id),
+                Target::Task(task) => places.push(place_of_named(state, &task)?),
+            }
+        }
+        (!services.is_empty()).then_some(Scope::Services(services))
     };
-    if request.is_stack {
-        return all(Scope::Stack(
-            lookup::stack(state, &request.target)?.name.clone(),
-        ));
-    }
-    match lookup::target(state, &request.target)? {
-        Target::Service(service) => all(Scope::Service(service.id)),
-        Target::Task(task) => match place(state, &task) {
-            Some(place) => Ok((None, vec![place])),
-            None => Err(Refusal::first(format!(
-                "task {} has not run yet: it is {} ({})",
-                task.name(),
-                task.status.state.as_str(),
-                if task.status.message.is_empty() {
-                    "no reason given"
-                } else {
-                    &task.status.message
-                }
-            ))),
-        },
-    }
+    places.extend(
+        scope
+            .iter()
+            .flat_map(|scope| scope.tasks(state))
+            .filter_map(|task| place(state, task)),
+    );
+    places.sort_by_cached_key(|place| {
+        let created_at = state
+            .tasks()
+            .get(&place.task)
+            .map(|task| task.meta.created_at);
+        (place.ended, Reverse(created_at), place.task)
+    });
+    places.dedup_by_key(|place| place.task);
+    places.truncate(SOURCES);
+    Ok((scope, places))
+}
+
+/// Returns the log of a task that the user has named.
+fn place_of_named(state: &State, task: &Task) -> Result<Place, Refusal> {
+    place(state, task).ok_or_else(|| {
+        Refusal::first(format!(
+            "task {} has not run yet: it is {} ({})",
+            task.name(),
+            task.status.state.as_str(),
+            if task.status.message.is_empty() {
+                "no reason given"
+            } else {
+                &task.status.message
+            }
+        ))
+    })
 }
 
 type Source = mpsc::Receiver<LogRecord>;
@@ -187,6 +210,8 @@ struct Gather {
     scope: Option<Scope>,
     /// Logs that are not open yet, the newest first.
     past: Vec<PastLog>,
+    /// Lines to read from the end of each log, if the request's `tail` is that of a replica.
+    tails: BTreeMap<TaskId, u64>,
     known: BTreeSet<TaskId>,
     sources: BTreeMap<usize, Source>,
     next_source: usize,
@@ -202,9 +227,10 @@ impl Gather {
         } else {
             PATIENCE_ALL
         };
+        self.divide_tail(&places).await;
         let mut merge = Merge::new(patience);
         for place in places {
-            self.add(&mut merge, place, self.request.tail);
+            self.add_earlier(&mut merge, place);
         }
         merge.add(PAST, Instant::now());
         self.queue_past(&mut merge);
@@ -212,7 +238,7 @@ impl Gather {
         loop {
             match merge.step(Instant::now()) {
                 Step::Emit(Item::Past(place)) => {
-                    self.add(&mut merge, place, self.request.tail);
+                    self.add_earlier(&mut merge, place);
                     self.queue_past(&mut merge);
                 }
                 Step::Emit(Item::Record(record)) => {
@@ -234,6 +260,35 @@ impl Gather {
                 return;
             }
         }
+    }
+
+    /// Fills [`Self::tails`] if the request asks for the last lines of each replica.
+    async fn divide_tail(&mut self, places: &[Place]) {
+        let Some(tail) = self.request.tail.filter(|_| self.request.tail_per_replica) else {
+            return;
+        };
+        let past = self.past.iter().map(|log| &log.place);
+        let visible = places
+            .iter()
+            .chain(past)
+            .filter(|place| self.control.may_see(place.node));
+        let visible: Vec<Place> = visible.cloned().collect();
+        let counter = LineCounter {
+            local: &self.control.local,
+            request: &self.request,
+            pattern: self.pattern.as_ref(),
+        };
+        self.tails = counter.tails(visible, tail).await;
+    }
+
+    /// Adds the log of a task that has started before the call.
+    fn add_earlier(&mut self, merge: &mut Merge<Item>, place: Place) {
+        let tail = self.tails.get(&place.task).copied().or(self.request.tail);
+        if place.ended && tail == Some(0) {
+            self.known.insert(place.task);
+            return;
+        }
+        self.add(merge, place, tail);
     }
 
     /// Waits for a record, a new task, or the given time.

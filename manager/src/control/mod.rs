@@ -26,6 +26,7 @@ mod images;
 mod log_gaps;
 mod log_order;
 mod log_source;
+mod log_tails;
 mod logins;
 mod logs;
 mod managers;

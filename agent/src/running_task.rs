@@ -2,13 +2,18 @@
 
 use crate::supervisor::CheckResult;
 use crate::task_dir::TaskDir;
-use api::model::{ContainerSpec, NetworkId, Task, TaskId, TaskTemplate};
+use api::model::{ContainerSpec, NetworkId, ServiceStop, Task, TaskId, TaskListing, TaskTemplate};
 use ipnet::Ipv4Net;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// Follows the containers of this node's tasks. The calls for one task come in order, and may repeat after a restart of the
 /// agent. Only [`Self::starting`] may block.
 pub trait TaskObserver: Send + Sync {
+    /// The node has received its assignments. Comes before the other calls that they cause.
+    fn assigned(&self, listings: BTreeMap<TaskId, TaskListing>);
+    /// Returns the request of the user who has stopped the task's service.
+    fn requested_stop(&self, task: TaskId) -> Option<ServiceStop>;
     /// The container's files are prepared.
     fn starting(&self, dir: &TaskDir, spec: &ContainerSpec);
     /// The container has started, or was found when the agent started.

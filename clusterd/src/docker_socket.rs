@@ -35,7 +35,7 @@ pub async fn serve(parts: Arc<Parts>, listener: UnixListener, stop: Cancellation
         match accepted.and_then(|(stream, _)| Ok((stream.peer_cred()?, stream))) {
             Ok((peer, stream)) => drop(support::task::spawn(docker_api::serve(
                 parts.clone(),
-                Principal::of_uid(peer.uid()),
+                Principal::of_uid(peer.uid()).through(rpc::auth::Via::DockerApi),
                 Box::new(stream),
             ))),
             Err(error) => {

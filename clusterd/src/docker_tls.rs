@@ -63,6 +63,7 @@ impl Listener {
                 drop(place);
                 match verified {
                     Ok((principal, stream)) => {
+                        let principal = principal.through(rpc::auth::Via::DockerApi);
                         docker_api::serve(parts, principal, Box::new(stream)).await
                     }
                     Err(error) => {

@@ -7,6 +7,7 @@ use crate::networks::{Networks, Sandbox};
 use crate::record::{NetworkMode, Record};
 use crate::{Error, Result};
 use agent::shared::{ContainerNetwork, EtcBase, TaskDir, Volumes};
+use api::model::{TaskId, TaskListing};
 use runtime::Runtime;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +31,18 @@ pub struct Parts {
 
 /// Containers by id.
 pub(crate) type Table = BTreeMap<String, Arc<Container>>;
+pub(crate) type Listings = BTreeMap<TaskId, TaskListing>;
+
+/// Length from which the prefix of an id comes before a name by Compose.
+const SHORT_ID_LEN: usize = 12;
 
 /// The engine of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
     pub(crate) parts: Arc<Parts>,
     table: Arc<Mutex<Table>>,
+    /// Listings of the assigned tasks, also of those without a container.
+    listings: Arc<Mutex<Listings>>,
     pub(crate) docker_folders: Arc<DockerFolders>,
 }
 
@@ -44,6 +51,7 @@ impl Engine {
         Self {
             parts: Arc::new(parts),
             table: Arc::default(),
+            listings: Arc::default(),
             docker_folders: Arc::default(),
         }
     }
@@ -110,7 +118,8 @@ impl Engine {
         all
     }
 
-    /// Returns the container with this id, name or beginning of an id. The id of a task counts like that of its container.
+    /// Returns the container with this id, name or beginning of an id. The id of a task counts like that of its container,
+    /// and a task also has its name by Compose and its former ids.
     pub fn find(&self, name: &str) -> Result<Arc<Container>> {
         let table = self.table();
         if let Some(found) = table
@@ -122,7 +131,13 @@ impl Engine {
         let mut found = table
             .values()
             .filter(|container| !name.is_empty() && container.record().has_id_prefix(name));
-        match (found.next(), found.next()) {
+        let first = found.next();
+        if (first.is_none() || name.len() < SHORT_ID_LEN)
+            && let Some(task) = task_known_as(&table, name.trim_start_matches('/'))?
+        {
+            return Ok(task.clone());
+        }
+        match (first, found.next()) {
             (Some(only), None) => Ok(only.clone()),
             (None, _) => Err(Error::NotFound(format!("No such container: {name}"))),
             _ => Err(Error::Invalid(format!(
@@ -148,6 +163,10 @@ impl Engine {
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn listings(&self) -> MutexGuard<'_, Listings> {
+        self.listings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn dir(&self, id: &str) -> TaskDir {
@@ -251,6 +270,30 @@ pub(crate) fn named<'a>(table: &'a Table, name: &str) -> Option<&'a Arc<Containe
     table
         .values()
         .find(|container| container.record().name == name)
+}
+
+/// Returns the task with this name by Compose or this former id. Of several of one service, that is the newest that runs.
+fn task_known_as<'a>(table: &'a Table, name: &str) -> Result<Option<&'a Arc<Container>>> {
+    let mut services = BTreeSet::new();
+    let mut matching = Vec::new();
+    for container in table.values() {
+        let record = container.record();
+        let is_former_id =
+            name.len() >= SHORT_ID_LEN && record.former_ids.iter().any(|id| id.starts_with(name));
+        if is_former_id || record.compose_name() == Some(name) {
+            services.extend(record.service_name().map(str::to_owned));
+            matching.push(container);
+        }
+    }
+    if services.len() > 1 {
+        let services = Vec::from_iter(services).join(", ");
+        return Err(Error::Conflict(format!(
+            "several services have the container name {name}: {services}; give the id of a container"
+        )));
+    }
+    Ok(matching
+        .into_iter()
+        .max_by_key(|task| (task.status().has_process(), task.record().created)))
 }
 
 /// Creates a container's directory. Only root may enter it, because variables often contain passwords.

@@ -4,7 +4,7 @@ use crate::networks::{AttachRequest, EndpointRequest, PortBinding, Sandbox};
 use crate::restart::RestartPolicy;
 use crate::{Error, Result};
 use agent::shared::{CheckResult, Launch, Owner, TaskDir};
-use api::model::ContainerSpec;
+use api::model::{ContainerSpec, TaskListing};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,6 +25,12 @@ pub struct Record {
     pub image_id: String,
     pub config: Config,
     pub state: State,
+    /// Further names and ports of a task. Empty for other containers.
+    #[serde(default)]
+    pub listing: TaskListing,
+    /// Ids of the stopped tasks whose place this one has taken, the oldest first. Under Docker, a start keeps the id.
+    #[serde(default)]
+    pub former_ids: Vec<String>,
 }
 
 /// Settings of a container. Once it is created, they include its image's.
@@ -180,12 +186,37 @@ impl Record {
             image_id: String::new(),
             config,
             state: State::default(),
+            listing: TaskListing::default(),
+            former_ids: Vec::new(),
         }
     }
 
     /// Returns true if the container belongs to a service.
     pub fn is_task(&self) -> bool {
         self.owner != Owner::Engine
+    }
+
+    /// Returns the name that Compose would give the container of a task.
+    pub fn compose_name(&self) -> Option<&str> {
+        Some(&self.listing.compose.as_ref()?.name)
+    }
+
+    /// Returns the container's own name, and then that by Compose.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.name.as_str()).chain(self.compose_name())
+    }
+
+    /// Returns the name of a task's service.
+    pub fn service_name(&self) -> Option<&str> {
+        if !self.is_task() {
+            return None;
+        }
+        let name = self
+            .config
+            .spec
+            .labels
+            .get("com.docker.swarm.service.name")?;
+        Some(name)
     }
 
     /// Returns true if the container's id, or that of its task, begins with this text.

@@ -162,6 +162,14 @@ struct Observer {
 }
 
 impl TaskObserver for Observer {
+    fn assigned(&self, listings: BTreeMap<TaskId, api::model::TaskListing>) {
+        self.next.assigned(listings);
+    }
+
+    fn requested_stop(&self, task: TaskId) -> Option<api::model::ServiceStop> {
+        self.next.requested_stop(task)
+    }
+
     fn starting(&self, dir: &TaskDir, spec: &ContainerSpec) {
         self.next.starting(dir, spec);
     }

@@ -5,8 +5,9 @@ use crate::container;
 use crate::node_context::NodeContext;
 use crate::running_task::{RunningTask, TaskEndpoint};
 use api::convert::id_bytes;
-use api::model::{ContainerSpec, STOP_GRACE_MS, Task, TaskTemplate};
+use api::model::{ContainerSpec, STOP_GRACE_MS, Task, TaskId, TaskListing, TaskTemplate};
 use ipnet::Ipv4Net;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// A task with the template that describes its container.
@@ -123,6 +124,15 @@ impl AssignedTask {
     pub fn memory_bytes_max(&self) -> Option<u64> {
         self.template.container.resources.memory_bytes_max
     }
+}
+
+/// Returns the listings of the assigned tasks. Leaders of earlier releases send none.
+pub(super) fn listings(desired: &Desired) -> BTreeMap<TaskId, TaskListing> {
+    let listed = desired.tasks.iter().filter_map(|(id, assigned)| {
+        let listing = assigned.listing.clone()?.try_into().ok()?;
+        Some((api::convert::task_id(id).ok()?, listing))
+    });
+    listed.collect()
 }
 
 /// Returns the assigned tasks. Tasks that can't be converted are logged and left out.

@@ -5,7 +5,7 @@ use super::task_network::{OWNER_LABEL, shared_namespace};
 use super::task_state::Exit;
 use crate::node_context::NodeContext;
 use crate::volumes::until_reserve;
-use api::model::Reason;
+use api::model::{Reason, ServiceStop};
 use runtime::Delivery;
 use std::time::Duration;
 
@@ -16,7 +16,19 @@ const CLIENTS_INTERVAL: Duration = Duration::from_millis(100);
 /// once it has no client, unless it may be writing data.
 pub(super) async fn stop(node: &NodeContext, assigned: &AssignedTask) {
     let (id, container) = (assigned.task.id.to_string(), &assigned.template.container);
+    let requested = node
+        .observer
+        .requested_stop(assigned.task.id)
+        .unwrap_or_default();
+    let signal = requested
+        .signal
+        .as_deref()
+        .and_then(|name| name.parse().ok());
+    let grace_ms = requested
+        .grace_ms
+        .map_or(assigned.stop_grace_ms(), u64::from);
     let may_hurry = container.stop_grace_ms.is_none()
+        && requested == ServiceStop::default()
         && !container
             .mounts
             .iter()
@@ -33,7 +45,7 @@ pub(super) async fn stop(node: &NodeContext, assigned: &AssignedTask) {
     };
     let stopped = tokio::select! {
         biased;
-        stopped = node.runtime.stop(&id, None, Duration::from_millis(assigned.stop_grace_ms())) => stopped,
+        stopped = node.runtime.stop(&id, signal, Duration::from_millis(grace_ms)) => stopped,
         Some(()) = unused => node.runtime.stop(&id, None, Duration::ZERO).await,
     };
     if let Err(error) = stopped {

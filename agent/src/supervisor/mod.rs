@@ -39,7 +39,7 @@ use crate::assignments::Desired;
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
 use api::convert;
-use assigned_task::{AssignedTask, assigned_tasks};
+use assigned_task::{AssignedTask, assigned_tasks, listings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -144,6 +144,7 @@ impl Supervisor {
 
     /// Starts drivers for assigned tasks that have none, from the state in which each task is found.
     async fn claim(&mut self, desired: &Desired) {
+        self.node.observer.assigned(listings(desired));
         for assigned in assigned_tasks(desired) {
             let id = assigned.task.id;
             if self.drivers.contains_key(&id) || self.ended.contains(&id) {
@@ -163,6 +164,7 @@ impl Supervisor {
 
     /// Makes the drivers match the assignments.
     pub async fn reconcile(&mut self, desired: &Desired) {
+        self.node.observer.assigned(listings(desired));
         // Includes tasks whose assignment can't be converted.
         let mut assigned_ids: BTreeSet<TaskId> = desired
             .tasks

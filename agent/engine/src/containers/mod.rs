@@ -23,6 +23,7 @@ mod recover;
 mod remove;
 mod start;
 mod stop;
+mod task_names;
 mod tasks;
 mod update;
 

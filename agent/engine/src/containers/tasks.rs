@@ -5,13 +5,15 @@
 
 use super::image_defaults;
 use super::monitor::record_exit;
+use super::task_names::apply_listing;
+use crate::handle::Listings;
 use crate::networks::{Endpoint, EndpointRequest, PortBinding, Sandbox};
 use crate::record::{Config, HealthState, HealthStatus, NetworkMode, Record, Status};
 use crate::{Container, Engine, Error, Result};
 use agent::shared::{
     HealthReport, Owner, RunningTask, TaskDir, TaskObserver, health_probe, overlay_protocol,
 };
-use api::model::{self, ContainerSpec, RestartCondition, TaskId, TaskState};
+use api::model::{self, ContainerSpec, RestartCondition, ServiceStop, TaskId, TaskState};
 use jiff::Timestamp;
 use runtime::{ExitStatus, Signal};
 use std::net::Ipv4Addr;
@@ -39,7 +41,7 @@ impl Engine {
         }
     }
 
-    fn task(&self, task: TaskId) -> Option<Arc<Container>> {
+    pub(super) fn task(&self, task: TaskId) -> Option<Arc<Container>> {
         self.table().get(&task.container_id()).cloned()
     }
 
@@ -85,30 +87,44 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes the oldest ended tasks of a slot from the list.
-    fn trim_slot(&self, ended: &Record) {
-        let slot = |record: &Record| {
-            record
-                .name
-                .rsplit_once('.')
-                .map(|(slot, _)| slot.to_owned())
-        };
-        let own = slot(ended);
-        let is_sibling = |other: &Record| !other.has_files() && slot(other) == own;
-        let mut siblings: Vec<_> = self
+    /// Returns all listed tasks of a task's slot, the newest first.
+    fn slot_of(&self, task: &Record) -> Vec<Arc<Container>> {
+        let mut slot: Vec<_> = self
             .table()
             .values()
-            .filter(|other| is_sibling(&other.record()))
+            .filter(|other| is_same_slot(&other.record(), task))
             .cloned()
             .collect();
-        siblings.sort_by_cached_key(|other| std::cmp::Reverse(other.record().created));
-        for old in siblings.iter().skip(ENDED_PER_SLOT) {
+        slot.sort_by_cached_key(|other| std::cmp::Reverse(other.record().created));
+        slot
+    }
+
+    /// Removes the oldest ended tasks of a slot from the list.
+    fn trim_slot(&self, slot: &[Arc<Container>]) {
+        let ended = slot.iter().filter(|task| !task.status().has_process());
+        for old in ended.skip(ENDED_PER_SLOT) {
             self.forget_task(old);
         }
     }
 }
 
+fn is_same_slot(other: &Record, task: &Record) -> bool {
+    other.is_task() && slot_name(other) == slot_name(task)
+}
+
+fn slot_name(task: &Record) -> Option<&str> {
+    task.name.rsplit_once('.').map(|(slot, _)| slot)
+}
+
 impl TaskObserver for Engine {
+    fn assigned(&self, listings: Listings) {
+        self.set_listings(listings);
+    }
+
+    fn requested_stop(&self, task: TaskId) -> Option<ServiceStop> {
+        self.listings().get(&task)?.stop.clone()
+    }
+
     fn starting(&self, dir: &TaskDir, spec: &ContainerSpec) {
         self.provide_docker_folders(dir, spec);
     }
@@ -116,6 +132,9 @@ impl TaskObserver for Engine {
     fn started(&self, task: RunningTask) {
         let id = task.task.id;
         let mut record = record_of(task);
+        // Held until the task is in the table, so that it misses no later listing.
+        let listings = self.listings();
+        apply_listing(&mut record, listings.get(&id).cloned().unwrap_or_default());
         let container = match self.task(id) {
             // The agent was restarted.
             Some(known) if known.record().state.started == record.state.started => return,
@@ -125,6 +144,7 @@ impl TaskObserver for Engine {
                 known.restart_requested.store(false, Ordering::Relaxed);
                 known.change(|old| {
                     record.state.exits = old.state.exits;
+                    record.former_ids = std::mem::take(&mut old.former_ids);
                     *old = record;
                 });
                 known
@@ -136,6 +156,8 @@ impl TaskObserver for Engine {
                 container
             }
         };
+        drop(listings);
+        self.pass_on_names(&self.slot_of(&container.record()));
         self.publish(&container, "start", &[]);
         self.follow_docker_folders(&container.record().config.spec);
     }
@@ -172,7 +194,9 @@ impl TaskObserver for Engine {
         }
         container.change(|record| *record = ended);
         self.publish_exit(&container);
-        self.trim_slot(&container.record());
+        let slot = self.slot_of(&container.record());
+        self.pass_on_names(&slot);
+        self.trim_slot(&slot);
     }
 
     fn removed(&self, task: TaskId) {

@@ -1,12 +1,13 @@
 //! Parts of a container's description that the list and `inspect` share.
 
 use crate::Api;
+use agent::shared::overlay_protocol;
 use api::model::MountSource;
 use docker_types::container::MountPoint;
 use docker_types::endpoint::{Endpoint, FixedAddresses};
 use engine::networks::{EndpointRequest, PortBinding};
 use engine::{Container, NetworkMode, Record, Status};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// First version of the API in which a container's aliases are only those that the user has chosen.
@@ -28,18 +29,36 @@ pub(super) fn ports(record: &Record) -> Vec<PortBinding> {
     let Some(sandbox) = &record.state.sandbox else {
         return Vec::new();
     };
-    let exposed = record
-        .config
-        .exposed
-        .iter()
-        .filter_map(|port| PortBinding::of_exposed(port));
-    let closed = exposed.filter(|port| {
-        !sandbox
-            .ports
-            .iter()
-            .any(|open| port_name(open) == port_name(port))
-    });
-    sandbox.ports.clone().into_iter().chain(closed).collect()
+    let mut ports = sandbox.ports.clone();
+    let of_task = published_of_task(record).filter(|port| !sandbox.ports.contains(port));
+    ports.extend(of_task);
+    let published: BTreeSet<String> = ports.iter().map(port_name).collect();
+    let exposed = exposed(record);
+    let closed = exposed.difference(&published);
+    ports.extend(closed.filter_map(|port| PortBinding::of_exposed(port)));
+    ports
+}
+
+/// Returns the ports that lead to a task, also while it is stopped.
+pub(super) fn published_of_task(record: &Record) -> impl Iterator<Item = PortBinding> {
+    record.listing.published.iter().map(|port| PortBinding {
+        protocol: overlay_protocol(port.protocol),
+        host_addr: port.addr,
+        host_port: port.published,
+        host_port_last: None,
+        target: port.target,
+    })
+}
+
+/// Returns ports such as `80/tcp`. A task has those of its image, of `expose` and of `ports`.
+pub(super) fn exposed(record: &Record) -> BTreeSet<String> {
+    let mut ports = record.config.exposed.clone();
+    for range in &record.listing.exposed {
+        let protocol = range.protocol.as_str();
+        ports.extend((range.first..=range.last).map(|port| format!("{port}/{protocol}")));
+    }
+    ports.extend(published_of_task(record).map(|port| port_name(&port)));
+    ports
 }
 
 pub(super) fn port_name(port: &PortBinding) -> String {

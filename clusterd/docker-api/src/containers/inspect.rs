@@ -6,7 +6,7 @@ use crate::Api;
 use crate::protocol::{Request, time};
 use docker_types::container::{self, Details, GraphDriver, Health};
 use docker_types::endpoint::NetworkSettings;
-use docker_types::host_config::HostPort;
+use docker_types::host_config::{HostConfig, HostPort};
 use docker_types::models::HealthcheckResult;
 use engine::{Container, HealthResult, Record, State, Status};
 use std::collections::BTreeMap;
@@ -16,8 +16,11 @@ use std::path::Path;
 pub(super) fn inspect(api: &Api, container: &Container, request: &Request) -> Details {
     let (record, dir) = (container.record(), &container.dir);
     let mut args = record.args().into_iter().map(str::to_owned);
-    let (config, host_config) =
+    let (mut config, mut host_config) =
         read_back::settings(&record.config, &record.name, record.hostname());
+    if record.is_task() {
+        add_ports_of_task(&record, &mut config, &mut host_config);
+    }
     let (size_rw, size_root_fs) = request
         .flag("size")
         .then(|| describe::sizes(api, container))
@@ -59,6 +62,27 @@ pub(super) fn inspect(api: &Api, container: &Container, request: &Request) -> De
         size_rw,
         size_root_fs,
         ..Details::default()
+    }
+}
+
+/// Fills `ExposedPorts` and `PortBindings`, which other containers have from their request.
+fn add_ports_of_task(record: &Record, config: &mut container::Config, host: &mut HostConfig) {
+    let exposed = describe::exposed(record);
+    if !exposed.is_empty() {
+        config.exposed_ports = Some(container::set_of(&exposed));
+    }
+    for port in describe::published_of_task(record) {
+        let hosts = host
+            .port_bindings
+            .entry(describe::port_name(&port))
+            .or_default();
+        hosts.push(HostPort {
+            host_ip: port
+                .host_addr
+                .map(|addr| addr.to_string())
+                .unwrap_or_default(),
+            host_port: port.host_port.to_string(),
+        });
     }
 }
 

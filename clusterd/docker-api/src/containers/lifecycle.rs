@@ -124,7 +124,7 @@ pub(super) async fn kill(
     Ok(response::no_content())
 }
 
-fn signal(request: &Request) -> Result<Option<Signal>> {
+pub(super) fn signal(request: &Request) -> Result<Option<Signal>> {
     let signal = request.param("signal").map(str::parse);
     signal.transpose().map_err(ApiError::invalid)
 }
@@ -139,7 +139,7 @@ fn grace(request: &Request) -> Result<Option<Duration>> {
     }))
 }
 
-fn changed(is_changed: bool) -> Response {
+pub(super) fn changed(is_changed: bool) -> Response {
     match is_changed {
         true => response::no_content(),
         false => response::empty(StatusCode::NOT_MODIFIED),

@@ -53,14 +53,18 @@ pub(super) fn list(api: &Api, request: &Request) -> Result<Response> {
     };
     let (before, since) = (created("before")?, created("since")?);
     let (names, is_task) = (filters.patterns("name")?, filters.flag("is-task")?);
+    let hides_tasks = is_search_by_compose(request, &filters);
     let chosen = api.engine.containers().into_iter().filter(|container| {
         let record = container.record();
         (with_stopped || record.state.status.is_active())
             && before.is_none_or(|before| record.created < before)
             && since.is_none_or(|since| record.created > since)
             && is_task.is_none_or(|is_task| is_task == record.is_task())
+            && !(hides_tasks && record.is_task())
             && names.as_ref().is_none_or(|names| {
-                names.is_match(&record.name) || names.is_match(&format!("/{}", record.name))
+                record
+                    .names()
+                    .any(|name| names.is_match(name) || names.is_match(&format!("/{name}")))
             })
             && filters.any("ancestor", |ancestor| {
                 descends_from(api, &record.image_id, ancestor)
@@ -71,6 +75,15 @@ pub(super) fn list(api: &Api, request: &Request) -> Result<Response> {
         .take(limit.unwrap_or(usize::MAX))
         .map(|container| summary(api, &container, request.flag("size"), request.version));
     Ok(response::json(&shown.collect::<Vec<_>>()))
+}
+
+/// Returns true if Docker Compose searches for its own containers. Tasks have its labels, and `docker-compose down` would stop and
+/// remove those of a stack with its project's name.
+fn is_search_by_compose(request: &Request, filters: &Filters) -> bool {
+    let client = request.header("user-agent").unwrap_or_default();
+    let mut labels = filters.values("label").iter();
+    (client.starts_with("docker-compose/") || client.starts_with("compose/"))
+        && labels.any(|label| label.starts_with("com.docker.compose."))
 }
 
 fn descends_from(api: &Api, image: &str, ancestor: &str) -> bool {
@@ -149,7 +162,7 @@ pub(crate) fn summary(api: &Api, container: &Container, with_sizes: bool, versio
     let (size_rw, size_root_fs) = with_sizes.then(|| describe::sizes(api, container)).unzip();
     Summary {
         id: record.id.clone(),
-        names: vec![format!("/{}", record.name)],
+        names: record.names().map(|name| format!("/{name}")).collect(),
         image: record.config.spec.image.clone(),
         image_id: record.image_id.clone(),
         command: words.collect::<Vec<_>>().join(" "),

@@ -10,6 +10,7 @@ mod inspect;
 mod lifecycle;
 mod list;
 mod logs;
+mod services;
 pub(crate) mod settings;
 mod stats;
 
@@ -55,6 +56,9 @@ pub(crate) async fn route_one(
         return lifecycle::remove_link(engine, name).await;
     }
     engine.wait_for_start(name).await;
+    if let Some(response) = services::route(api, operation, name, &request).await? {
+        return Ok(response);
+    }
     let container = engine.find(name)?;
     match operation {
         Op::Inspect => Ok(spawn_blocking(move || {

@@ -70,7 +70,7 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
         Command::Exec(args) => (Container, Silent, vec![&mut args.target]),
         Command::Rebalance(args) => (Service, Announced, all(&mut args.services)),
         Command::Container(command) => match command {
-            C::Logs(args) => (Container, Silent, vec![&mut args.target]),
+            C::Logs(args) => (Container, Silent, all(&mut args.targets)),
             C::Top(args) => (Container, Silent, vec![&mut args.container]),
             C::Stats(args) => (Container, Silent, all(&mut args.names)),
             C::PortForward(args) => (Container, Announced, vec![&mut args.container]),
@@ -81,11 +81,12 @@ fn names(command: &mut Command) -> Option<(Kind, Guess, Vec<&mut String>)> {
             C::Kill(args) => (Container, Never, all(&mut args.targets.names)),
             // Scripts test with it whether their own container exists.
             C::Inspect(args) => (Container, Never, all(&mut args.names)),
-            C::Run(_) | C::Ps(_) | C::Start(_) | C::Rm(_) => return None,
+            C::Start(args) => (Container, Announced, all(&mut args.targets.names)),
+            C::Run(_) | C::Ps(_) | C::Rm(_) => return None,
         },
         Command::Service(args) => match &mut args.command {
             S::Inspect { services, .. } | S::Ps { services, .. } => (Service, Silent, all(services)),
-            S::Logs(args) => (Service, Silent, vec![&mut args.target]),
+            S::Logs(args) => (Service, Silent, all(&mut args.targets)),
             S::Update(args) => (Service, Announced, vec![&mut args.service]),
             S::Rollback(args) => (Service, Announced, vec![&mut args.service]),
             S::Run(args) => (Service, Announced, vec![&mut args.service]),
@@ -125,6 +126,9 @@ pub async fn expand(client: &Client, command: &mut Command) -> Result<()> {
         let name = text.split(':').next().unwrap_or_default();
         match is_short(client, kind, &stack, name).await? {
             false => {}
+            true if guess == Guess::Never
+                && kind == Kind::Container
+                && is_container_name(client, name).await => {}
             true if guess == Guess::Never => {
                 // No object has this name, so the command could only reach one whose id begins with it by chance.
                 if count == 1 && kind != Kind::Volume {
@@ -227,6 +231,15 @@ async fn is_short(client: &Client, kind: Kind, stack: &str, name: &str) -> Resul
                 .any(|row| row.stack.name == stack && row.stack.volumes.contains(&full))
                 && volume::fetch(client, vec![name.into()]).await?.0.is_empty()
         }
+    })
+}
+
+/// Returns true if a service has this `container_name`, which is often the same as its short name.
+async fn is_container_name(client: &Client, name: &str) -> bool {
+    let rows = service::fetch(&client.with_stale_reads(), ListServicesRequest::default()).await;
+    rows.is_ok_and(|rows| {
+        rows.iter()
+            .any(|row| row.service.spec.has_container_name(name))
     })
 }
 

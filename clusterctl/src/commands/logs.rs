@@ -15,7 +15,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tonic::Status;
 
-/// Fetch the logs of a service or task from all nodes
+/// Fetch the logs of services or tasks from all nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 If a node's logs can't be fetched, a message names the node and the exit code is 1.
@@ -24,7 +24,7 @@ The logs of ended tasks stay for a week. --tail without --since, --until or --gr
 Examples:
   clusterctl service logs shop_web
   clusterctl service logs -f --tail 20 -t shop_web.1
-  clusterctl service logs --since 10m shop_redis
+  clusterctl service logs --since 10m shop_web shop_redis
   clusterctl service logs --since 2026-01-02 --until 2026-01-03 shop_redis
   clusterctl service logs --grep '(?i)error|timeout' --tail 5 shop_web")]
 pub struct Args {
@@ -33,9 +33,9 @@ pub struct Args {
     /// Omit the task and node in front of each line
     #[arg(long)]
     raw: bool,
-    /// Name, id or id prefix of a service or task
-    #[arg(value_name = "SERVICE|TASK")]
-    pub target: String,
+    /// Names, ids or id prefixes of services or tasks
+    #[arg(required = true, value_name = "SERVICE|TASK")]
+    pub targets: Vec<String>,
 }
 
 /// Fetch the logs of all services of a stack
@@ -62,7 +62,7 @@ pub struct Selection {
     /// Follow log output
     #[arg(short, long)]
     pub follow: bool,
-    /// Number of lines to show from the end of each log
+    /// Number of lines to show from the end of the log of each replica or container
     #[arg(short = 'n', long, value_name = "LINES")]
     pub tail: Option<u64>,
     /// Show logs since a time of day (14:30), a date (2026-01-02), a timestamp from a log or a duration before now (10m)
@@ -84,14 +84,14 @@ fn checked_pattern(text: &str) -> Result<String, PatternError> {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    print(client, &args.target, &args.selection, args.raw).await
+    print(client, &args.targets, &args.selection, args.raw).await
 }
 
 pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
     level::require(client, Feature::STACK_LOGS).await?;
     let name = args.stack.name()?;
     if let Some(service) = super::folder::service_in_place_of_stack(client, &name).await? {
-        return print(client, &service, &args.selection, args.raw).await;
+        return print(client, &[service], &args.selection, args.raw).await;
     }
     let target = LogsRequest {
         target: name,
@@ -101,14 +101,25 @@ pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
     print_target(client, target, &args.selection, args.raw).await
 }
 
-/// Prints the logs of a service or task. `raw` omits the task and node in front of each line.
-pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -> Result<()> {
-    let target = LogsRequest {
-        target: target.to_owned(),
-        with_past_tasks: args.tail.is_some() && has_no_tasks(client, target).await,
+/// Prints the logs of services or tasks. `raw` omits the task and node in front of each line.
+pub async fn print(client: &Client, targets: &[String], args: &Selection, raw: bool) -> Result<()> {
+    let Some((first, more)) = targets.split_first() else {
+        return Ok(());
+    };
+    if !more.is_empty() {
+        level::require(client, Feature::SEVERAL_LOGS).await?;
+    }
+    let mut request = LogsRequest {
+        target: first.clone(),
+        more_targets: more.to_vec(),
         ..LogsRequest::default()
     };
-    print_target(client, target, args, raw).await
+    if args.tail.is_some() {
+        for target in targets {
+            request.with_past_tasks |= has_no_tasks(client, target).await;
+        }
+    }
+    print_target(client, request, args, raw).await
 }
 
 /// Returns true for a service that was scaled to 0.
@@ -151,6 +162,7 @@ async fn print_target(
     let mut request = LogsRequest {
         follow: args.follow,
         tail: args.tail,
+        tail_per_replica: true,
         since,
         until,
         grep: args.grep.clone().unwrap_or_default(),

@@ -46,6 +46,7 @@ pub mod secret;
 pub mod service;
 pub mod stack;
 pub mod status;
+mod stops;
 pub mod tasks;
 pub mod unlock;
 pub mod unlock_key;

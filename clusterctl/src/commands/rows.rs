@@ -170,8 +170,14 @@ impl ServiceRow {
         }
     }
 
-    /// Returns the REPLICAS column, such as `1/2` or `completed`.
+    /// Returns the REPLICAS column, such as `1/2`, `completed` or `0/2 (stopped)`.
     pub fn replicas(&self) -> String {
+        if self.service.is_stopped() && self.running == 0 {
+            return match self.service.spec.mode.replicas() {
+                Some(replicas) => format!("0/{replicas} (stopped)"),
+                None => "stopped".to_owned(),
+            };
+        }
         api::text::task_counts(self.running, self.wanted, self.completed)
     }
 

@@ -3,7 +3,9 @@
 pub mod clone;
 pub mod history;
 mod labelled;
+mod lifecycle;
 mod link;
+mod ls;
 mod rollback;
 pub mod source;
 
@@ -28,7 +30,7 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Deploy(deploy::Args),
-    /// List stacks
+    /// List stacks with their states and URLs
     #[command(
         visible_alias = "list",
         after_help = "\
@@ -55,6 +57,8 @@ Examples:
         stack: StackArg,
     },
     Logs(logs::StackArgs),
+    Stop(lifecycle::StopArgs),
+    Start(lifecycle::StartArgs),
     History(history::Args),
     Diff(history::DiffArgs),
     Rollback(rollback::Args),
@@ -112,40 +116,9 @@ impl Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Deploy(args) => deploy::run(client, args).await,
-        Command::Ls { format, quiet } => {
-            let rows = fetch(client).await?;
-            if quiet {
-                return rows
-                    .iter()
-                    .try_for_each(|row| output::line(&row.stack.name));
-            }
-            let columns = if rows.iter().any(|row| row.copy.is_some()) {
-                5
-            } else {
-                3
-            };
-            output::list(
-                format.format,
-                &rows,
-                &["NAME", "SERVICES", "NETWORKS", "COPY OF", "EXPIRES"][..columns],
-                |row| {
-                    let of_copy = row
-                        .copy
-                        .as_ref()
-                        .map(|copy| copy.describe(rpc::now()))
-                        .unwrap_or_default();
-                    [
-                        row.stack.name.clone(),
-                        row.services.to_string(),
-                        row.networks.to_string(),
-                    ]
-                    .into_iter()
-                    .chain(of_copy)
-                    .take(columns)
-                    .collect()
-                },
-            )
-        }
+        Command::Ls { format, quiet } => ls::run(client, format.format, quiet).await,
+        Command::Stop(args) => lifecycle::stop(client, args).await,
+        Command::Start(args) => lifecycle::start(client, args).await,
         Command::Ps { listing, stack } => {
             let stack = stack.name()?;
             check_exists(client, &stack).await?;

@@ -132,6 +132,10 @@ fn print(status: &Report) -> Result<()> {
     } else {
         ""
     };
+    let mut services = status.services.to_string();
+    if !status.services_stopped.is_empty() {
+        services += &format!(" (stopped: {})", summary::stopped(status));
+    }
     let lines = [
         ("Cluster", status.cluster.clone()),
         (
@@ -155,7 +159,7 @@ fn print(status: &Report) -> Result<()> {
             "Nodes",
             format!("{} of {} ready{known}", status.nodes_ready, status.nodes),
         ),
-        ("Services", status.services.to_string()),
+        ("Services", services),
         (
             "Tasks",
             match status.tasks_completed {

@@ -29,7 +29,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 const RETURN_TIME: Duration = Duration::from_secs(5);
 
 /// The `--timeout` option.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct TimeoutArg {
     /// Longest time to wait for tasks, such as 90 or 5m [default: 300, or until the cluster reports a failure]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]

@@ -40,16 +40,25 @@ pub struct Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let copied = match (in_container(&args.source), in_container(&args.destination)) {
         (Some((name, path)), None) => {
-            download(&args.node.find(client, name).await?, path, &args).await
+            download(&find_with_files(client, &args, name).await?, path, &args).await
         }
         (None, Some((name, path))) => {
-            upload(&args.node.find(client, name).await?, path, &args).await
+            upload(&find_with_files(client, &args, name).await?, path, &args).await
         }
         _ => bail!(
             "exactly one path must be CONTAINER:PATH; write a local name with a colon as ./NAME"
         ),
     };
     copied.with_context(|| format!("can't copy {} to {}", args.source, args.destination))
+}
+
+/// Finds a container, and refuses a task that has ended: its node keeps only its log and its volumes.
+async fn find_with_files(client: &Client, args: &Args, name: &str) -> Result<Container> {
+    let container = args.node.find(client, name).await?;
+    if container.service().is_some() {
+        container.check_running()?;
+    }
+    Ok(container)
 }
 
 /// Splits `CONTAINER:PATH`. Returns `None` for a local path.

@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 
 /// Label of a task's container.
 pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
+const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 /// Length from which the prefix of an id counts like a name.
 const SHORT_ID_LEN: usize = 12;
 
@@ -76,17 +77,27 @@ impl Container {
         labels.is_some_and(|labels| labels.contains_key(TASK_LABEL))
     }
 
+    /// Returns the name of a task's service.
+    pub fn service(&self) -> Option<&str> {
+        Some(self.details.config.labels.as_ref()?.get(SERVICE_LABEL)?)
+    }
+
     pub fn check_running(&self) -> Result<()> {
         if !self.details.state.running {
+            let target = self.service().unwrap_or(&self.name);
             bail!(
-                message!("container {} is not running", self.name; "start it with {command}" => container_start(&self.name))
+                message!("container {} is not running", self.name; "start it with {command}" => container_start(target))
             );
         }
         Ok(())
     }
 
+    /// Returns true if the text is the container's own name, or enough of its id. The name that Compose would give a task doesn't
+    /// count: the managers know whether a service has that name, or a task on another node.
     fn is_named_by(&self, text: &str) -> bool {
-        self.name == text || text.len() >= SHORT_ID_LEN
+        let (_, task_id) = super::ps::name_and_id(&self.name, &self.id);
+        let is_id = self.id.starts_with(text) || task_id.starts_with(text);
+        self.name == text || (is_id && text.len() >= SHORT_ID_LEN)
     }
 }
 
@@ -220,7 +231,7 @@ fn has_code(error: &anyhow::Error, code: Code) -> bool {
         .is_some_and(|status| status.code() == code)
 }
 
-/// Returns the task with this name or id, or the only running task of the service with this name.
+/// Returns the task with this name, container name or id, or the only running task of the service with this name.
 async fn find_task(client: &Client, text: &str, only_on: Option<&str>) -> Result<Option<TaskRow>> {
     let by_task = ListTasksRequest {
         tasks: vec![text.to_owned()],
@@ -241,7 +252,10 @@ async fn find_task(client: &Client, text: &str, only_on: Option<&str>) -> Result
             rows => rows?,
         };
         rows.retain(|row| {
-            row.name == text || *row.task.service_name == *text || text.len() >= SHORT_ID_LEN
+            let ids = [row.task.id.to_string(), row.task.service.to_string()];
+            let is_short_id =
+                text.len() < SHORT_ID_LEN && ids.iter().any(|id| id.starts_with(text));
+            row.name == text || *row.task.service_name == *text || !is_short_id
         });
         rows.retain(|row| only_on.is_none() || row.hostname.as_deref() == only_on);
         match rows.len() {

@@ -1,16 +1,25 @@
 //! `clusterctl start`, `stop`, `restart`, `kill` and `rm`
 
 use super::attach;
-use super::find::{Container, NodeArg};
+use super::find::{self, Container, NodeArg};
 use super::nodes::PARALLEL_MAX;
+use super::ps::name_and_id;
 use super::streams::{KeysArg, Signals};
 use crate::client::Client;
-use crate::commands::Errors;
+use crate::commands::stops::{self, Selection};
+use crate::commands::wait::TimeoutArg;
+use crate::commands::{Errors, service};
 use crate::engine::Request;
-use crate::output;
+use crate::{output, screen};
 use anyhow::{Result, bail};
+use api::message;
+use api::model::{Service, ServiceStop};
+use api::proto::ListServicesRequest;
 use docker_types::ContainerOp;
 use futures_util::{StreamExt, stream};
+
+/// Signals that a user sends to end a container. Others, such as HUP, usually have another meaning.
+const ENDING_SIGNALS: [&str; 4] = ["KILL", "9", "TERM", "15"];
 
 #[derive(Debug, clap::Args)]
 pub struct Targets {
@@ -29,8 +38,21 @@ impl Targets {
         parallel: usize,
         request: impl Fn(&Container) -> Request,
     ) -> Result<()> {
+        self.send_and(client, parallel, request, |_| ()).await
+    }
+
+    /// Does the same as [`Self::send`], and calls `after` for each container whose request has succeeded.
+    async fn send_and(
+        &self,
+        client: &Client,
+        parallel: usize,
+        request: impl Fn(&Container) -> Request,
+        after: impl Fn(&Container),
+    ) -> Result<()> {
         let send = async |name: &String| {
-            request(&self.node.find(client, name).await?).send().await?;
+            let container = self.node.find(client, name).await?;
+            request(&container).send().await?;
+            after(&container);
             anyhow::Ok(name.clone())
         };
         let mut results = stream::iter(&self.names).map(&send).buffered(parallel);
@@ -40,11 +62,79 @@ impl Targets {
         }
         errors.into_result()
     }
+
+    /// Removes the names that stand for a service for which `is_wanted` is true, and returns them. A container of this node that
+    /// has such a name comes first, and needs no manager.
+    async fn take_services(
+        &mut self,
+        client: &Client,
+        is_wanted: impl Fn(&Service) -> bool,
+    ) -> Result<Vec<String>> {
+        let mut unknown = Vec::new();
+        for name in &self.names {
+            if self.node.node.is_none() && !find::is_on_this_node(client, name).await? {
+                unknown.push(name.clone());
+            }
+        }
+        if unknown.is_empty() {
+            return Ok(unknown);
+        }
+        // Fails outside of a cluster and on a strict worker, where only containers can be meant.
+        let rows = service::fetch(&client.with_stale_reads(), ListServicesRequest::default()).await;
+        let rows = rows.unwrap_or_default();
+        unknown.retain(|name| {
+            rows.iter().map(|row| &row.service).any(|service| {
+                is_wanted(service)
+                    && (service.spec.name == *name || service.spec.has_container_name(name))
+            })
+        });
+        self.names.retain(|name| !unknown.contains(name));
+        Ok(unknown)
+    }
 }
 
-/// Start stopped containers
+/// Stops services lastingly, and prints their names.
+async fn stop_services(client: &Client, names: Vec<String>, stop: &ServiceStop) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let selection = Selection {
+        services: names.clone(),
+        stack: None,
+    };
+    stops::stop(client, selection, stop).await?;
+    output::lines(&names)
+}
+
+/// Starts services, and prints their names.
+async fn start_services(client: &Client, names: Vec<String>) -> Result<()> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let selection = Selection {
+        services: names.clone(),
+        stack: None,
+    };
+    stops::start(client, selection, TimeoutArg::default()).await?;
+    output::lines(&names)
+}
+
+/// Prints that the end of a task doesn't stop its service.
+fn remark_on_task(container: &Container) {
+    if let Some(service) = container.service() {
+        let (task, _) = name_and_id(&container.name, &container.id);
+        screen::remark(message!(
+            "{task} is a task, so its restart policy decides whether it starts again.";
+            "To keep the service stopped: {command}" => container_stop(service)
+        ));
+    }
+}
+
+/// Start stopped containers or services
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  clusterctl start db web\n  clusterctl start -ai shell")]
+#[command(
+    after_help = "Examples:\n  clusterctl start db web\n  clusterctl start shop_web\n  clusterctl start -ai shell"
+)]
 pub struct StartArgs {
     /// Show the container's output, and return its exit code
     #[arg(short, long)]
@@ -58,13 +148,18 @@ pub struct StartArgs {
     pub targets: Targets,
 }
 
-pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
+pub async fn start(client: &Client, mut args: StartArgs) -> Result<u8> {
     if !args.attach && !args.interactive {
+        let services = args.targets.take_services(client, |_| true).await?;
+        let mut errors = Errors::default();
+        errors.add(start_services(client, services).await);
         // In order, since a container may depend on an earlier one.
-        args.targets
-            .send(client, 1, |container| container.request(ContainerOp::Start))
-            .await?;
-        return Ok(0);
+        errors.add(
+            args.targets
+                .send(client, 1, |container| container.request(ContainerOp::Start))
+                .await,
+        );
+        return errors.into_result().map(|()| 0);
     }
     let [name] = args.targets.names.as_slice() else {
         bail!("can't attach to several containers; name one, or leave out -a and -i");
@@ -100,17 +195,39 @@ impl StopArgs {
         let has_option = self.timeout.is_some() || self.signal.is_some() || node.node.is_some();
         !has_option && !names.iter().any(|name| name.contains('.'))
     }
-}
 
-/// Stops or restarts containers.
-pub async fn stop(client: &Client, args: StopArgs, operation: ContainerOp) -> Result<()> {
-    let request = |container: &Container| {
+    fn request(&self, container: &Container, operation: ContainerOp) -> Request {
         container
             .request(operation)
-            .query_each("t", args.timeout)
-            .query_each("signal", &args.signal)
-    };
-    args.targets.send(client, PARALLEL_MAX, request).await
+            .query_each("t", self.timeout)
+            .query_each("signal", &self.signal)
+    }
+}
+
+pub async fn stop(client: &Client, mut args: StopArgs) -> Result<()> {
+    let services = args.targets.take_services(client, |_| true).await?;
+    let stop = ServiceStop::with_options(args.signal.clone(), args.timeout.map(i64::from));
+    let mut errors = Errors::default();
+    errors.add(stop_services(client, services, &stop).await);
+    let request = |container: &Container| args.request(container, ContainerOp::Stop);
+    errors.add(
+        args.targets
+            .send_and(client, PARALLEL_MAX, request, remark_on_task)
+            .await,
+    );
+    errors.into_result()
+}
+
+pub async fn restart(client: &Client, mut args: StopArgs) -> Result<()> {
+    let stopped = args
+        .targets
+        .take_services(client, Service::is_stopped)
+        .await?;
+    let mut errors = Errors::default();
+    errors.add(start_services(client, stopped).await);
+    let request = |container: &Container| args.request(container, ContainerOp::Restart);
+    errors.add(args.targets.send(client, PARALLEL_MAX, request).await);
+    errors.into_result()
 }
 
 /// Send a signal to containers or tasks
@@ -130,7 +247,13 @@ pub async fn kill(client: &Client, args: KillArgs) -> Result<()> {
             .request(ContainerOp::Kill)
             .query("signal", &args.signal)
     };
-    args.targets.send(client, PARALLEL_MAX, request).await
+    let signal = args.signal.to_ascii_uppercase();
+    if !ENDING_SIGNALS.contains(&signal.trim_start_matches("SIG")) {
+        return args.targets.send(client, PARALLEL_MAX, request).await;
+    }
+    args.targets
+        .send_and(client, PARALLEL_MAX, request, remark_on_task)
+        .await
 }
 
 /// Remove containers with their files and logs

@@ -4,27 +4,34 @@ use super::find::{Container, NodeArg};
 use super::{grep, streams};
 use crate::client::Client;
 use crate::commands::logs::{self, Selection};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use api::log_filter::Pattern;
 use docker_types::ContainerOp;
 
-/// Fetch the logs of a container, a task or a service
+/// Fetch the logs of a container, or of tasks and services
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  clusterctl logs -f --tail 20 web\n  clusterctl logs --since 10m --grep ERROR shop_redis.1"
+    after_help = "Examples:\n  clusterctl logs -f --tail 20 web\n  clusterctl logs shop_web shop_redis\n  clusterctl logs --since 10m --grep ERROR shop_redis.1"
 )]
 pub struct Args {
     #[command(flatten)]
     node: NodeArg,
     #[command(flatten)]
     selection: Selection,
-    /// Name, id or id prefix
-    #[arg(value_name = "CONTAINER|TASK|SERVICE")]
-    pub target: String,
+    /// Names, ids or id prefixes
+    #[arg(required = true, value_name = "CONTAINER|TASK|SERVICE")]
+    pub targets: Vec<String>,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let of_tasks = logs::print(client, &args.target, &args.selection, true);
+    let [target] = args.targets.as_slice() else {
+        ensure!(
+            args.node.node.is_none(),
+            "--node takes one container; name one, or leave out --node"
+        );
+        return logs::print(client, &args.targets, &args.selection, false).await;
+    };
+    let of_tasks = logs::print(client, &args.targets, &args.selection, true);
     let of_container = async |container| {
         tokio::select! {
             printed = print(&container, &args.selection) => printed,
@@ -33,7 +40,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
     };
     args.node
-        .dispatch(client, &args.target, of_tasks, of_container)
+        .dispatch(client, target, of_tasks, of_container)
         .await
 }
 

@@ -22,16 +22,18 @@ pub use cp::in_container;
 
 use crate::client::Client;
 use anyhow::Result;
-use docker_types::ContainerOp;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     Run(Box<run::Args>),
     Ps(ps::Args),
     Start(lifecycle::StartArgs),
-    /// Stop containers
+    /// Stop containers or services
+    ///
+    /// A service that you name by its name or its container_name stays stopped until it is started or deployed. A task such as
+    /// shop_web.1 follows its restart policy.
     #[command(
-        after_help = "Examples:\n  clusterctl stop web\n  clusterctl stop -t 60 --node node2 db"
+        after_help = "Examples:\n  clusterctl stop web\n  clusterctl stop shop_web\n  clusterctl stop -t 60 --node node2 db"
     )]
     Stop(lifecycle::StopArgs),
     /// Stop containers and start them again
@@ -55,8 +57,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Start(args) => return lifecycle::start(client, args).await,
         Command::Attach(args) => return attach::run(client, args).await,
         Command::Ps(args) => ps::run(client, args).await?,
-        Command::Stop(args) => lifecycle::stop(client, args, ContainerOp::Stop).await?,
-        Command::Restart(args) => lifecycle::stop(client, args, ContainerOp::Restart).await?,
+        Command::Stop(args) => lifecycle::stop(client, args).await?,
+        Command::Restart(args) => lifecycle::restart(client, args).await?,
         Command::Kill(args) => lifecycle::kill(client, args).await?,
         Command::Rm(args) => lifecycle::remove(client, args).await?,
         Command::Logs(args) => logs::run(client, args).await?,

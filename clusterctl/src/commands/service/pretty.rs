@@ -40,7 +40,11 @@ pub fn text(row: &ServiceRow) -> String {
     text.line("Stack", spec.stack.as_deref().unwrap_or_default());
     text.line("Labels", pairs(&spec.labels));
     text.line("Mode", row.mode());
-    text.line("Tasks", format!("{} running", row.replicas()));
+    if row.service.is_stopped() {
+        text.line("Tasks", "stopped");
+    } else {
+        text.line("Tasks", format!("{} running", row.replicas()));
+    }
     if let Some(schedule) = &spec.schedule {
         let now = jiff::Timestamp::now();
         text.line("Schedule", &schedule.times);

@@ -31,6 +31,8 @@ pub struct Report {
     /// The first nodes that are not ready, have a wrong clock, or whose disk is almost full.
     pub troubles: Vec<NodeProblem>,
     pub services: u32,
+    /// Names of the services that a user has stopped.
+    pub services_stopped: Vec<String>,
     pub tasks_running: u32,
     pub tasks_wanted: u32,
     /// Tasks that ended successfully and will not run again.
@@ -225,6 +227,7 @@ impl Report {
             nodes_ready: cluster.nodes_ready,
             troubles,
             services: cluster.services,
+            services_stopped: cluster.services_stopped,
             tasks_running: cluster.tasks_running,
             tasks_wanted: cluster.tasks_wanted,
             tasks_completed: cluster.tasks_completed,

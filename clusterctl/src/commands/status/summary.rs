@@ -45,6 +45,11 @@ pub fn health(report: &Report) -> String {
     text + "."
 }
 
+/// Returns the first names of the services that a user has stopped.
+pub fn stopped(report: &Report) -> String {
+    api::text::few(report.services_stopped.iter().map(String::as_str))
+}
+
 /// Returns the status that fits a screen of this height. `rows` returns the number of a terminal's rows that some lines take.
 pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) -> Vec<String> {
     let name = report
@@ -57,6 +62,9 @@ pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) 
             "This is the last state that {} knows. It may be out of date.",
             report.answered_by
         ));
+    }
+    if !report.services_stopped.is_empty() {
+        lines.push(format!("  Stopped: {}", stopped(report)));
     }
     let (urgent, notes): (Vec<_>, Vec<_>) = problems(&report.findings, true)
         .into_iter()

@@ -10,6 +10,10 @@ pub(super) enum Verb {
     Scale,
     Restart,
     Rollback,
+    Stop,
+    Start,
+    StopStack,
+    StartStack,
     /// Rollback of a stack.
     Release,
     Drain,
@@ -22,10 +26,14 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 14] = [
         Self::Scale,
         Self::Restart,
         Self::Rollback,
+        Self::Stop,
+        Self::Start,
+        Self::StopStack,
+        Self::StartStack,
         Self::Release,
         Self::Drain,
         Self::Activate,
@@ -41,6 +49,10 @@ impl Verb {
             Self::Scale => "scale",
             Self::Restart => "restart",
             Self::Rollback => "rollback",
+            Self::Stop => "stop",
+            Self::Start => "start",
+            Self::StopStack => "stop-stack",
+            Self::StartStack => "start-stack",
             Self::Release => "release",
             Self::Drain => "drain",
             Self::Activate => "activate",
@@ -113,6 +125,10 @@ impl Action {
             Verb::Scale => text::command(&["service", "scale", &format!("{name}={value}")]),
             Verb::Restart => text::command(&["service", "restart", name]),
             Verb::Rollback => text::command(&["service", "rollback", name]),
+            Verb::Stop => text::command(&["stop", name]),
+            Verb::Start => text::command(&["start", name]),
+            Verb::StopStack => text::command(&["stack", "stop", name]),
+            Verb::StartStack => text::command(&["stack", "start", name]),
             Verb::Release => text::command(&["stack", "rollback", "--to", value, name]),
             Verb::Drain => text::command(&["node", "drain", name]),
             Verb::Activate => text::command(&["node", "update", "--availability", "active", name]),

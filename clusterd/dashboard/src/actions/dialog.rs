@@ -28,6 +28,16 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
             body: html! { p { "All tasks are replaced, in the way of the service's updates. Its configuration stays." } },
             is_destructive: true,
         },
+        Verb::Stop | Verb::StopStack => Question {
+            label: "Stop",
+            body: html! { p { "All tasks end, until you start or deploy them again. The configuration and the data stay." } },
+            is_destructive: true,
+        },
+        Verb::Start | Verb::StartStack => Question {
+            label: "Start",
+            body: html! { p { "The stopped tasks start again. Jobs that have completed aren't repeated." } },
+            is_destructive: false,
+        },
         Verb::Rollback => rollback(session, &action).await?,
         Verb::Release => {
             if action.value.is_empty()

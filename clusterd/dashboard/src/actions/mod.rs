@@ -17,8 +17,8 @@ use crate::view::text;
 use action::{Action, Verb};
 use api::proto::{
     Availability, BackUpVolumeRequest, RestartServiceRequest, RestoreVolumeRequest,
-    RollbackServiceRequest, RollbackStackRequest, ScaleServiceRequest, UpdateNodeRequest,
-    VolumePlace,
+    RollbackServiceRequest, RollbackStackRequest, ScaleServiceRequest, StartServicesRequest,
+    StopServicesRequest, UpdateNodeRequest, VolumePlace,
 };
 use http::StatusCode;
 use maud::html;
@@ -84,6 +84,26 @@ async fn call(
                 .await?;
             *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Rolling {name} back.")
+        }
+        Verb::Stop | Verb::StopStack => {
+            let mut request = StopServicesRequest::default();
+            if action.verb == Verb::StopStack {
+                request.stack = Some(name.clone());
+            } else {
+                request.services.push(name.clone());
+            }
+            client.stop_services(request).await?;
+            format!("Stopping {name}.")
+        }
+        Verb::Start | Verb::StartStack => {
+            let mut request = StartServicesRequest::default();
+            if action.verb == Verb::StartStack {
+                request.stack = Some(name.clone());
+            } else {
+                request.services.push(name.clone());
+            }
+            client.start_services(request).await?;
+            format!("Starting {name}.")
         }
         Verb::Release => {
             let number = action.release()?;

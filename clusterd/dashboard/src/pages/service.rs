@@ -43,6 +43,11 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
         @if session.may(if spec.job { "RunJob" } else { "RestartService" }) {
             @if spec.mode.replicas().is_some() { (parts::action("Scale", &[("do", "scale"), ("name", name)])) }
             (parts::action("Restart", &[("do", "restart"), ("name", name)]))
+            @if service.is_stopped() {
+                (parts::action("Start", &[("do", "start"), ("name", name)]))
+            } @else {
+                (parts::action("Stop", &[("do", "stop"), ("name", name)]))
+            }
             @if service.previous.is_some() { (parts::action("Roll back", &[("do", "rollback"), ("name", name)])) }
         }
     };
@@ -50,7 +55,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
         (parts::heading(Some(parent), name, &badges, &buttons))
         section.card.insert id="unready" data-keep {}
         (findings::card(session, &found.unwrap_or_default()))
-        @if let Some(status) = &service.update { (update(status, view.wanted, &own)) }
+        @if let Some(status) = &service.update && !service.is_stopped() { (update(status, view.wanted, &own)) }
         (jobs::runs(service))
         (tasks::card(address, &own, &nodes))
         (parts::detail())

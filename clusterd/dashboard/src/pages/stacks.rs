@@ -66,6 +66,12 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         @if let Some(number) = history.rollback_to.filter(|_| may_roll_back && !is_back) {
             (releases::rollback(&format!("Roll back to release {number}"), name, number))
         }
+        @if session.may("StartServices") && members.iter().any(|view| view.service.is_stopped()) {
+            (parts::action("Start", &[("do", "start-stack"), ("name", name)]))
+        }
+        @if session.may("StopServices") && members.iter().any(|view| !view.service.is_stopped()) {
+            (parts::action("Stop", &[("do", "stop-stack"), ("name", name)]))
+        }
         a.button href="#logs" { "Log" }
         a.button href=(link("events", &[("search", name)])) { "Events" }
         @if session.may("DeployStack") { a.button href=(Page::Deploy.url_of(name)) { "Deploy again" } }

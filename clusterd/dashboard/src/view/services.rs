@@ -34,6 +34,9 @@ pub fn state(view: &ServiceView) -> (Tone, &'static str) {
 
 fn activity(view: &ServiceView) -> (Tone, &'static str) {
     let (service, spec) = (&view.service, &view.service.spec);
+    if service.is_stopped() {
+        return (Tone::Idle, "stopped");
+    }
     if spec.schedule.is_some() {
         return match service.runs.as_ref().and_then(|runs| runs.list.first()) {
             _ if spec.due_times().is_none() => (Tone::Idle, "suspended"),

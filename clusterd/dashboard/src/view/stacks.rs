@@ -42,7 +42,15 @@ fn state(stack: &StackView<'_>) -> Markup {
         // A job that has completed says nothing about the site.
         (view.service.spec.job && tone >= Tone::Good, tone)
     });
-    html! { @if let Some(view) = worst { (services::badge(view)) } }
+    let stopped = stack
+        .services
+        .iter()
+        .filter(|view| view.service.is_stopped())
+        .count();
+    html! {
+        @if let Some(view) = worst { (services::badge(view)) }
+        @if (1..stack.services.len()).contains(&stopped) { " " span.muted { (stopped) " stopped" } }
+    }
 }
 
 /// Returns links to the routes, or else the published ports.

@@ -13,7 +13,7 @@ use super::{
     edits, faults, machines,
     stack::{self, Release, Store, WEB},
     step::{Action, Fault, Place, Step},
-    storage,
+    stops, storage,
 };
 use crate::Node;
 
@@ -69,6 +69,7 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         }
         Action::Edit(edit) => edits::apply(cluster, edit),
         Action::Scale(count) => complete(cluster, &format!("service scale -d {WEB}={count}"), None),
+        Action::Stop(meanwhile) => stops::stop_and_start(cluster, meanwhile),
         Action::Drain(place) => {
             let name = cluster.node(place)?.name();
             complete(cluster, &format!("node drain --move-volumes {name}"), fault)?;

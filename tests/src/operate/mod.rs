@@ -18,6 +18,7 @@ mod postgres;
 mod shorten;
 mod stack;
 mod step;
+mod stops;
 mod storage;
 
 pub use clients::{Clients, Record, read};

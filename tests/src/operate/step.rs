@@ -7,6 +7,7 @@ use anyhow::{Context, Error, Result};
 use super::{
     edits::Edit,
     stack::{Release, Store},
+    stops::WhileStopped,
 };
 use crate::blackbox::rng::Rng;
 
@@ -31,6 +32,8 @@ pub enum Action {
     Edit(Edit),
     /// Sets the replicas of the web service.
     Scale(u8),
+    /// Stops the stack or its database, does something meanwhile, and starts it again.
+    Stop(WhileStopped),
     /// Drains a node with its volumes, and activates it again.
     Drain(Place),
     Move(Store),
@@ -145,6 +148,7 @@ fn actions() -> Vec<Vec<Action>> {
         Release::ALL.map(Action::Release).into(),
         vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
+        WhileStopped::ALL.map(Action::Stop).into(),
         vec![
             Action::RestoreAt,
             Action::RollbackAt,
@@ -244,6 +248,7 @@ impl fmt::Display for Action {
             Self::RollbackData => write!(f, "rollback-data"),
             Self::Edit(edit) => write!(f, "{}", edit.text()),
             Self::Scale(replicas) => write!(f, "scale {replicas}"),
+            Self::Stop(meanwhile) => write!(f, "stop and {}", meanwhile.key()),
             Self::Drain(place) => write!(f, "drain {place}"),
             Self::Move(store) => write!(f, "move {}", store.key()),
             Self::Backup(store) => write!(f, "backup {}", store.key()),

@@ -19,6 +19,7 @@ mod scheduled_jobs;
 mod secrets;
 mod sources;
 mod stacks;
+mod stops;
 mod uncovered;
 mod update_waits;
 mod updates;

@@ -37,6 +37,8 @@ pub enum Check {
     Warnings,
     /// An edit has its effect, and its reversal brings back the earlier services and their data.
     Edits,
+    /// A stopped service stays stopped until a user starts it, and has no finding.
+    Stops,
     /// While the cluster encrypts, no packet between two nodes shows a request or a row.
     Encryption,
     /// Nothing is left on a node after the removal of the stack and its volumes.

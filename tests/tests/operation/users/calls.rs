@@ -96,6 +96,28 @@ impl Caller {
         self.client().restart_service(self.signed(request)).await
     }
 
+    pub async fn stop(
+        &self,
+        service: &str,
+    ) -> Result<Response<api::proto::SelectedServices>, Status> {
+        let request = api::proto::StopServicesRequest {
+            services: vec![service.into()],
+            ..Default::default()
+        };
+        self.client().stop_services(self.signed(request)).await
+    }
+
+    pub async fn start(
+        &self,
+        service: &str,
+    ) -> Result<Response<api::proto::SelectedServices>, Status> {
+        let request = api::proto::StartServicesRequest {
+            services: vec![service.into()],
+            stack: None,
+        };
+        self.client().start_services(self.signed(request)).await
+    }
+
     pub async fn roll_back(&self, service: &str) -> Result<Response<Service>, Status> {
         let service = service.into();
         let request = RollbackServiceRequest { service };

@@ -184,6 +184,8 @@ async fn operate(admin: &Caller, operator: &Caller) -> Result<String> {
         for refusal in [
             operator.scale(name, 0).await.err(),
             operator.restart(name).await.err(),
+            operator.stop(name).await.err(),
+            operator.start(name).await.err(),
             operator.roll_back(name).await.err(),
             operator.logs(name).await.err(),
             client.list_tasks(operator.signed(tasks)).await.err(),

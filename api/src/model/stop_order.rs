@@ -14,20 +14,24 @@ impl<'a> StopOrder<'a> {
         self.dependencies.entry(client).or_default().insert(service);
     }
 
-    /// Returns the services that stop before this one. Deploys of different files can leave a circle of dependencies. Its
-    /// services would wait for each other for ever, so they stop at the same time.
+    /// Returns the services that stop before this one. That includes those that depend on it through others, such as through a
+    /// migration that has long completed.
+    ///
+    /// Deploys of different files can leave a circle of dependencies. Its services would wait for each other for ever, so they
+    /// stop at the same time.
     #[must_use]
     pub fn clients_of(&self, service: &str) -> Vec<&'a str> {
         let needed = self.needed_by(service);
         self.dependencies
-            .iter()
-            .filter(|(client, own)| own.contains(service) && !needed.contains(*client))
-            .map(|(client, _)| *client)
+            .keys()
+            .copied()
+            .filter(|client| !needed.contains(client) && self.needed_by(client).contains(service))
             .collect()
     }
 
     /// Returns the dependencies of a service, with their own ones.
-    fn needed_by(&self, service: &str) -> BTreeSet<&'a str> {
+    #[must_use]
+    pub fn needed_by(&self, service: &str) -> BTreeSet<&'a str> {
         let mut needed = BTreeSet::new();
         let mut open = vec![service];
         while let Some(next) = open.pop() {
@@ -51,12 +55,12 @@ mod tests {
         order.add("proxy", "web");
         order.add("web", "db");
         order.add("worker", "db");
-        assert_eq!(order.clients_of("db"), ["web", "worker"]);
+        assert_eq!(order.clients_of("db"), ["proxy", "web", "worker"]);
         assert_eq!(order.clients_of("web"), ["proxy"]);
         assert!(order.clients_of("proxy").is_empty());
 
         order.add("db", "proxy");
         assert_eq!(order.clients_of("db"), ["worker"]);
-        assert!(order.clients_of("web").is_empty());
+        assert_eq!(order.clients_of("web"), ["worker"]);
     }
 }

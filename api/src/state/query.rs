@@ -3,8 +3,8 @@
 use super::{Holder, State, Table};
 use crate::model::{
     Availability, Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, NodeState, Payload,
-    PayloadId, PayloadKey, PayloadKind, Protocol, Repository, Service, ServiceId, Stack, Task,
-    TaskId, TaskState, TaskTemplate, Timestamp,
+    PayloadId, PayloadKey, PayloadKind, Protocol, Repository, Service, ServiceId, Stack, StopOrder,
+    Task, TaskId, TaskState, TaskTemplate, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -30,6 +30,18 @@ impl State {
             .values()
             .map(AsRef::as_ref)
             .filter(move |node| node.description.data_files.contains_key(source))
+    }
+
+    /// Returns the order in which the services of a stack stop.
+    #[must_use]
+    pub fn stop_order<'a>(&'a self, stack: &'a str) -> StopOrder<'a> {
+        let mut order = StopOrder::default();
+        for client in self.services_of_stack(stack) {
+            for dependency in &client.spec.depends_on {
+                order.add(&client.spec.name, &dependency.service);
+            }
+        }
+        order
     }
 
     /// Returns the log index of the last applied entry.

@@ -1,10 +1,10 @@
 //! Stop order of services (Compose `depends_on`).
 //!
-//! If a service and its clients stop together, as at the removal of their stack or the drain of their node, the clients stop first.
+//! If a service and its clients stop together, as at the stop or removal of their stack or the drain of their node, the clients stop first.
 //! Otherwise their last writes would fail. Until they have ended, the service's tasks keep their desired state, so that its name
 //! still leads to them. A client that stays delays nothing.
 
-use api::model::{Availability, NodeState, Service, StopOrder, Task};
+use api::model::{Availability, NodeState, Service, Task};
 use api::state::State;
 
 /// Returns true if a task that is about to stop has to wait for a task of one of its clients.
@@ -15,13 +15,8 @@ pub(super) fn awaits_client(state: &State, service: &Service, task: &Task) -> bo
     if !is_leaving(state, service, task) {
         return false;
     }
-    let mut order = StopOrder::default();
-    for client in state.services_of_stack(stack) {
-        for dependency in &client.spec.depends_on {
-            order.add(&client.spec.name, &dependency.service);
-        }
-    }
-    order
+    state
+        .stop_order(stack)
         .clients_of(&service.spec.name)
         .into_iter()
         .filter_map(|name| state.service_by_name(name))
@@ -42,5 +37,5 @@ fn is_leaving(state: &State, service: &Service, task: &Task) -> bool {
     if !task.has_started() || task.status.state.is_ended() || node.status.state == NodeState::Down {
         return false;
     }
-    node.spec.availability == Availability::Drain || service.spec.mode.replicas() == Some(0)
+    node.spec.availability == Availability::Drain || service.is_off()
 }

@@ -61,17 +61,18 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     if is_on_trial || !template.container.assets.is_empty() {
         earlier_images = crate::images::earlier::of_task(state, task);
     }
+    let mut depends_on = Vec::new();
+    if let Some(stack) = &stack {
+        let needed = state.stop_order(stack).needed_by(&task.service_name);
+        depends_on.extend(needed.into_iter().map(str::to_owned));
+    }
     Some(AssignedTask {
         task: Some(task.into()),
         template: Some((&**template).into()),
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
-        depends_on: spec
-            .iter()
-            .flat_map(|spec| &spec.depends_on)
-            .map(|dependency| dependency.service.clone())
-            .collect(),
+        depends_on,
         is_on_trial,
         earlier_images: earlier_images.iter().map(Into::into).collect(),
         awaited_routes,

@@ -260,8 +260,14 @@ fn record_of(running: RunningTask) -> Record {
         ports: ports.collect(),
     };
     for endpoint in endpoints {
+        let aliases = template
+            .networks
+            .iter()
+            .filter(|attachment| attachment.network == endpoint.network)
+            .flat_map(|attachment| attachment.aliases.clone());
         config.endpoints.push(EndpointRequest {
             network: endpoint.network_name.clone(),
+            aliases: aliases.collect(),
             addr: Some(endpoint.addr.addr()),
             ..EndpointRequest::default()
         });

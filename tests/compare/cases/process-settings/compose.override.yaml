@@ -1,0 +1,3 @@
+services:
+  limited:
+    environment: {WINNER: override}

@@ -2,7 +2,7 @@
 
 use super::Scope;
 use crate::field::{Field, Report};
-use api::model::{NetworkMode, ServiceSpec};
+use api::model::{ContainerSpec, NetworkMode, ServiceSpec};
 use api::yaml::shorten;
 use ipnet::Ipv4Net;
 use std::collections::BTreeMap;
@@ -46,8 +46,12 @@ pub(super) fn warn(
                 .env
                 .iter()
                 .filter_map(|entry| entry.split_once('='))
-                .filter_map(|(name, value)| docker_address(&shorten(name), value, &subnets))
+                .filter_map(|(name, value)| {
+                    docker_address(&shorten(name), value, &subnets)
+                        .or_else(|| trusted_service(scope, name, value))
+                })
                 .collect(),
+            "volumes" => data_by_host_name(container).into_iter().collect(),
             "command" => container
                 .command
                 .iter()
@@ -109,5 +113,30 @@ fn docker_address(name: &str, value: &str, subnets: &[Ipv4Net]) -> Option<String
             "{name} has {DOCKER_GATEWAY}, the machine's address under Docker, which it doesn't have here; use host.docker.internal, \
              with extra_hosts: [\"host.docker.internal:host-gateway\"]"
         )
+    })
+}
+
+/// Returns a warning if a list of trusted proxies names a service. Its requests don't come from the address of that name.
+fn trusted_service(scope: &Scope<'_, '_>, name: &str, value: &str) -> Option<String> {
+    if !name.contains("TRUSTED_PROX") {
+        return None;
+    }
+    let mut words = value.split([',', ' ']);
+    let service = words.find(|word| scope.services.keys.contains(word))?;
+    Some(format!(
+        "{} names the service {service}, but its requests don't come from the address of that name here; use tasks.{service}",
+        shorten(name)
+    ))
+}
+
+/// Returns a warning for RabbitMQ without a fixed name. It would not find its queues after a restart.
+fn data_by_host_name(container: &ContainerSpec) -> Option<String> {
+    let mut mounts = container.mounts.iter();
+    let has_data = mounts.any(|mount| mount.target.starts_with("/var/lib/rabbitmq"));
+    let mut variables = container.env.iter();
+    let has_name = container.hostname.is_some()
+        || variables.any(|entry| entry.starts_with("RABBITMQ_NODENAME="));
+    (has_data && !has_name).then(|| {
+        "RabbitMQ finds its data by the host name, which changes at each restart here; set hostname".to_owned()
     })
 }

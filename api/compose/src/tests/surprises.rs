@@ -65,3 +65,20 @@ fn an_address_that_still_matches_gets_no_warning() {
         assert_eq!(warnings(lines), [""; 0], "{lines}");
     }
 }
+
+#[test]
+fn a_trusted_proxy_by_name_gets_a_warning() {
+    let found = warnings("environment: {TRUSTED_PROXIES: '127.0.0.1 web'}");
+    assert!(found[0].ends_with("use tasks.web"), "{found:?}");
+    assert_eq!(
+        warnings("environment: {TRUSTED_PROXIES: tasks.web, HOST: web}"),
+        [""; 0]
+    );
+}
+
+#[test]
+fn rabbitmq_without_a_host_name_gets_a_warning() {
+    let volumes = "volumes: ['./queues:/var/lib/rabbitmq']";
+    assert!(warnings(volumes)[0].ends_with("set hostname"));
+    assert_eq!(warnings(&format!("{volumes}\nhostname: rabbit")), [""; 0]);
+}

@@ -4,8 +4,6 @@ services:
     environment: {FROM_MAIN: main, WINNER: main}
     mem_limit: 128m
     cpus: 0.5
-    post_start:
-      - command: sh -c 'echo hook >/tmp/hook'
   monitor:
     image: busybox:1
     restart: unless-stopped

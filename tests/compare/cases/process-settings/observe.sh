@@ -5,7 +5,6 @@ logged() { logs "$1" 2>&1 | grep -oE "$2" | sort | grep .; }
 
 # Immich uses extends for its hardware settings, and many projects ask for changes in an override file.
 see extends-and-override-file inside limited 'echo "$FROM_BASE $FROM_MAIN $WINNER"'
-see_soon hook-after-the-start inside limited 'cat /tmp/hook'
 
 # Java, Node.js and Go choose their heap and their threads from these limits.
 see limits-that-a-runtime-reads inside limited 'cd /sys/fs/cgroup
@@ -24,3 +23,6 @@ see_soon log-through-dev-stdout-without-root logged unprivileged '(access|error)
 # A cron job writes to the log through the first process.
 cron_job() { inside cron 'echo job-done >/proc/1/fd/1' >/dev/null && logged cron job-done | uniq | grep .; }
 see_soon log-through-the-first-process cron_job
+
+run_hook() { COMPOSE_FILE=compose.yaml:compose.override.yaml:hook.yaml up >&2 && inside limited 'cat /tmp/hook'; }
+see hook-after-the-start run_hook

@@ -30,7 +30,7 @@ name_of_client() {
     inside proxy "nslookup $address" | sed -n 's/.*name = //p' | grep .
 }
 see reverse-lookup name_of_client
-see fixed-mac-address inside db 'cat /sys/class/net/eth0/address'
+see fixed-mac-address whether prints 02:42:ac:11:00:77 inside db 'cat /sys/class/net/eth0/address'
 
 see_soon port-of-the-vpn-reaches-its-guest get_outside "http://$SERVER:8090/"
 see vpn-prerequisites inside vpn 'cat /proc/sys/net/ipv4/conf/all/src_valid_mark && true <>/dev/net/tun && echo tun'

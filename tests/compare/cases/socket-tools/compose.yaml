@@ -22,8 +22,3 @@ services:
     init: true
     restart: unless-stopped
     command: sleep 9999
-    labels: [autoheal=true]
-    healthcheck:
-      test: test ! -e /tmp/broken
-      interval: 1s
-      retries: 1

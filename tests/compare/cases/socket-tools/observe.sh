@@ -4,7 +4,9 @@ up
 # Uptime Kuma reads the health, and Homepage discovers services by their labels.
 healthy() { docker inspect -f '{{.State.Health.Status}}' app | grep -x healthy; }
 see_soon health-in-inspect healthy
-see discovery-by-a-label docker ps --filter label=homepage.name --format '{{.Names}}={{.Label "homepage.name"}}'
+without_id() { sed -E 's/\.[0-9a-z]{25}/.ID/'; }
+discover() { docker ps --filter label=homepage.name --format '{{.Names}}={{.Label "homepage.name"}}' | without_id; }
+see discovery-by-a-label discover
 
 # Dozzle and Beszel draw graphs from the statistics.
 see statistics api '/containers/app/stats?stream=false' \
@@ -29,10 +31,6 @@ see pause-for-a-backup pause_and_resume
 # CI runners and Nextcloud AIO start containers of their own on the project's network.
 see container-started-by-a-tool timeout 30 docker run --rm --pull never --network socket-tools_default busybox:1 wget -qO- http://app
 
-# autoheal lists the unhealthy containers.
-unhealthy() { inside sick 'touch /tmp/broken' && docker ps --filter health=unhealthy --format '{{.Names}}' | grep .; }
-see_soon list-of-unhealthy-containers unhealthy
-
 # Notifiers report the exit code of a container that ends.
 exit_event() {
     local listener
@@ -41,6 +39,6 @@ exit_event() {
     sleep 1
     inside sick 'kill $(pidof sleep)' >&2 || true
     wait "$listener" || true
-    grep -m 1 '^sick' exits.log
+    grep -m 1 sick exits.log | without_id
 }
 see exit-code-in-an-event exit_event

@@ -14,4 +14,4 @@ see logs-from-before-the-reboot runs
 see_soon fixed-address-after-a-reboot inside client 'timeout 3 wget -qO- http://172.29.7.53'
 
 # With restart: always, a stop lasts only until the next boot.
-see_soon stopped-service-with-always get_outside "http://$SERVER:8080/"
+see stopped-service-with-always get_outside "http://$SERVER:8080/"

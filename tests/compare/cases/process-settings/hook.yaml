@@ -1,0 +1,4 @@
+services:
+  limited:
+    post_start:
+      - command: sh -c 'echo hook >/tmp/hook'

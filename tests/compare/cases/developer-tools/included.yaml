@@ -1,0 +1,2 @@
+name: included
+include: [parts/cache/cache.yaml]

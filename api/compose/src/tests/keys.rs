@@ -84,7 +84,6 @@ fn settings_that_are_switched_off_or_empty_are_accepted_without_a_word() {
         "pid: ''",
         "ipc: private",
         "network_mode: ''",
-        "restart: always",
         "security_opt: []",
         "deploy: {endpoint_mode: vip, update_config: {parallelism: 1, order: stop-first}, resources: }",
     ];

@@ -22,6 +22,8 @@ pub trait TaskObserver: Send + Sync {
     fn checked(&self, task: TaskId, report: HealthReport);
     /// Returns true if a user has stopped the container in order to restart it.
     fn is_restart(&self, task: TaskId) -> bool;
+    /// Returns true if a user has sent the container a signal that ends it.
+    fn is_stopped_by_user(&self, task: TaskId) -> bool;
     /// The container has ended. `exit` is absent if it was lost.
     fn ended(&self, task: TaskId, exit: Option<runtime::ExitStatus>);
     /// The task was removed, or its log.

@@ -21,6 +21,8 @@ pub struct Container {
     pub(crate) file_users: Arc<()>,
     /// Set for a task that `docker restart` stops.
     pub(crate) restart_requested: AtomicBool,
+    /// Set for a task that `docker stop` or `docker kill` ends.
+    pub(crate) stop_requested: AtomicBool,
     pub(crate) execs: watch::Sender<Vec<Arc<Exec>>>,
 }
 
@@ -85,6 +87,7 @@ impl Container {
             changing: Mutex::default(),
             file_users: Arc::default(),
             restart_requested: AtomicBool::new(false),
+            stop_requested: AtomicBool::new(false),
             execs: watch::Sender::default(),
         })
     }

@@ -187,6 +187,10 @@ impl TaskObserver for Observer {
         self.next.is_restart(task)
     }
 
+    fn is_stopped_by_user(&self, task: TaskId) -> bool {
+        self.next.is_stopped_by_user(task)
+    }
+
     fn ended(&self, task: TaskId, exit: Option<runtime::ExitStatus>) {
         let entry = lock(&self.meters.entries).remove(&task);
         // With another code, the kernel has killed one of its processes, which the counters show.

@@ -5,7 +5,7 @@ use super::task_network::{OWNER_LABEL, shared_namespace};
 use super::task_state::Exit;
 use crate::node_context::NodeContext;
 use crate::volumes::until_reserve;
-use api::model::{Reason, ServiceStop};
+use api::model::{Reason, RestartCondition, ServiceStop};
 use runtime::Delivery;
 use std::time::Duration;
 
@@ -87,7 +87,11 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
             node.runtime.stop(&id, None, Duration::ZERO).await
         }
     };
-    let is_restart = node.observer.is_restart(assigned.task.id);
+    // A program that obeys a user's stop exits with 0. It must not count as a helper or a job that has done its work.
+    let has_obeyed = node.observer.is_stopped_by_user(assigned.task.id)
+        && status.as_ref().is_ok_and(|status| status.code == 0)
+        && assigned.template.restart.condition == RestartCondition::Any;
+    let is_restart = has_obeyed || node.observer.is_restart(assigned.task.id);
     node.observer
         .ended(assigned.task.id, status.as_ref().ok().cloned());
     let stopped = |status: runtime::ExitStatus, message| Exit {

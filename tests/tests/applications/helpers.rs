@@ -27,3 +27,18 @@ fn a_helper_runs_once_and_a_worker_restarts() {
         node.prints("wc -l <data/seed", "2")
     });
 }
+
+#[test]
+fn a_server_that_a_user_stops_during_its_release_is_no_helper() {
+    in_lab(1, |[node]| {
+        node.write(
+            "services:
+  db: {image: 'busybox:1', command: sh -c 'trap \"exit 0\" TERM; echo row >>/data/starts; sleep 9999 & wait', volumes: ['./data:/data']}
+  slow: {<<: *idle, healthcheck: {test: 'false', start_period: 10m}}",
+        )?;
+        node.ok("c deploy --detach s")?;
+        node.prints_soon("wc -l <data/starts", "1")?;
+        node.prints_soon("c stop s_db.1", "s_db.1")?;
+        node.prints_soon("wc -l <data/starts", "2")
+    });
+}

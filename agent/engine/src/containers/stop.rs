@@ -5,6 +5,7 @@ use crate::{Container, Engine, Error, Result};
 use api::model::STOP_GRACE_MS;
 use runtime::Signal;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -132,6 +133,7 @@ impl Engine {
         signal: Signal,
         stops: bool,
     ) -> Result<Option<impl Future<Output = i32> + use<>>> {
+        container.stop_requested.fetch_or(stops, Ordering::Relaxed);
         let _lock = match container.lock().await {
             Err(Error::NotFound(_)) => return Ok(None),
             lock => lock?,

@@ -142,6 +142,7 @@ impl TaskObserver for Engine {
             // The node has started the task again without the managers.
             Some(known) => {
                 known.restart_requested.store(false, Ordering::Relaxed);
+                known.stop_requested.store(false, Ordering::Relaxed);
                 known.change(|old| {
                     record.state.exits = old.state.exits;
                     record.former_ids = std::mem::take(&mut old.former_ids);
@@ -180,6 +181,11 @@ impl TaskObserver for Engine {
     fn is_restart(&self, task: TaskId) -> bool {
         self.task(task)
             .is_some_and(|container| container.restart_requested.load(Ordering::Relaxed))
+    }
+
+    fn is_stopped_by_user(&self, task: TaskId) -> bool {
+        self.task(task)
+            .is_some_and(|container| container.stop_requested.load(Ordering::Relaxed))
     }
 
     fn ended(&self, task: TaskId, exit: Option<ExitStatus>) {

@@ -9,7 +9,7 @@ mod run;
 pub(super) mod schedule;
 mod settings;
 
-pub use change::restart_if_running;
+pub use change::{restart_and_wait, restart_if_running};
 
 use super::rows::{ServiceRow, convert_rows};
 use super::{Errors, logs, tasks, wait};

@@ -22,7 +22,7 @@ fn a_helper_runs_once_and_a_worker_restarts() {
         node.prints("c deploy s", "unchanged service s_seed")?;
         node.prints("wc -l <data/seed", "1")?;
 
-        node.ok("c service restart s_seed")?;
+        node.ok("c restart s_seed")?;
         node.prints("c status", "healthy")?;
         node.prints("wc -l <data/seed", "2")
     });

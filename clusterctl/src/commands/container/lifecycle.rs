@@ -6,6 +6,7 @@ use super::nodes::PARALLEL_MAX;
 use super::ps::name_and_id;
 use super::streams::{KeysArg, Signals};
 use crate::client::Client;
+use crate::commands::rows::ServiceRow;
 use crate::commands::stops::{self, Selection};
 use crate::commands::wait::TimeoutArg;
 use crate::commands::{Errors, service};
@@ -13,7 +14,7 @@ use crate::engine::Request;
 use crate::{output, screen};
 use anyhow::{Result, bail};
 use api::message;
-use api::model::{Service, ServiceStop};
+use api::model::ServiceStop;
 use api::proto::ListServicesRequest;
 use docker_types::ContainerOp;
 use futures_util::{StreamExt, stream};
@@ -68,7 +69,7 @@ impl Targets {
     async fn take_services(
         &mut self,
         client: &Client,
-        is_wanted: impl Fn(&Service) -> bool,
+        is_wanted: impl Fn(&ServiceRow, &str) -> bool,
     ) -> Result<Vec<String>> {
         let mut unknown = Vec::new();
         for name in &self.names {
@@ -83,9 +84,9 @@ impl Targets {
         let rows = service::fetch(&client.with_stale_reads(), ListServicesRequest::default()).await;
         let rows = rows.unwrap_or_default();
         unknown.retain(|name| {
-            rows.iter().map(|row| &row.service).any(|service| {
-                is_wanted(service)
-                    && (service.spec.name == *name || service.spec.has_container_name(name))
+            rows.iter().any(|row| {
+                let spec = &row.service.spec;
+                is_wanted(row, name) && (spec.name == *name || spec.has_container_name(name))
             })
         });
         self.names.retain(|name| !unknown.contains(name));
@@ -150,7 +151,7 @@ pub struct StartArgs {
 
 pub async fn start(client: &Client, mut args: StartArgs) -> Result<u8> {
     if !args.attach && !args.interactive {
-        let services = args.targets.take_services(client, |_| true).await?;
+        let services = args.targets.take_services(client, |_, _| true).await?;
         let mut errors = Errors::default();
         errors.add(start_services(client, services).await);
         // In order, since a container may depend on an earlier one.
@@ -205,7 +206,7 @@ impl StopArgs {
 }
 
 pub async fn stop(client: &Client, mut args: StopArgs) -> Result<()> {
-    let services = args.targets.take_services(client, |_| true).await?;
+    let services = args.targets.take_services(client, |_, _| true).await?;
     let stop = ServiceStop::with_options(args.signal.clone(), args.timeout.map(i64::from));
     let mut errors = Errors::default();
     errors.add(stop_services(client, services, &stop).await);
@@ -221,10 +222,18 @@ pub async fn stop(client: &Client, mut args: StopArgs) -> Result<()> {
 pub async fn restart(client: &Client, mut args: StopArgs) -> Result<()> {
     let stopped = args
         .targets
-        .take_services(client, Service::is_stopped)
+        .take_services(client, |row, _| row.service.is_stopped())
         .await?;
     let mut errors = Errors::default();
     errors.add(start_services(client, stopped).await);
+    if args.is_for_whole_services() {
+        // As in Compose, the command then waits for the new container, and also runs one that has ended.
+        let is_whole =
+            |row: &ServiceRow, name: &str| row.running == 0 || row.service.spec.name != name;
+        for name in args.targets.take_services(client, is_whole).await? {
+            errors.add(service::restart_and_wait(client, &name).await);
+        }
+    }
     let request = |container: &Container| args.request(container, ContainerOp::Restart);
     errors.add(args.targets.send(client, PARALLEL_MAX, request).await);
     errors.into_result()

@@ -315,6 +315,30 @@ pub async fn restart_if_running(
     Ok(runs)
 }
 
+/// Restarts the service with this name or container name, and prints that name once its new tasks run.
+pub async fn restart_and_wait(client: &Client, name: &str) -> Result<()> {
+    let rows = super::fetch(client, api::proto::ListServicesRequest::default()).await?;
+    let specs = rows.iter().map(|row| &row.service.spec);
+    let named: Vec<_> = match specs.clone().find(|spec| spec.name == name) {
+        Some(spec) => vec![spec],
+        None => specs.filter(|spec| spec.has_container_name(name)).collect(),
+    };
+    let [spec] = named[..] else {
+        anyhow::bail!(
+            message!("several services have the container name {name}"; "give the name of a service")
+        );
+    };
+    let (service, _) = change(client, &spec.name, force).await?;
+    wait::Wait::for_services(
+        vec![service],
+        wait::Goal::Updated,
+        wait::TimeoutArg::default(),
+    )
+    .run(client)
+    .await?;
+    output::line(name)
+}
+
 pub async fn restart(client: &Client, args: Restart) -> Result<()> {
     let mut names = Vec::new();
     for service in &args.services {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use support::atomic_file;
@@ -18,6 +18,10 @@ use support::atomic_file;
 pub(crate) const FOLDER: &str = "data-files";
 const RECORD: &str = "record.json";
 const COPY: &str = "file";
+/// File whose time is the node's first start with a release that watches writes.
+const FIRST_WATCH: &str = "first-watch";
+/// Number of digests in a record. A stack keeps no more releases.
+const DIGESTS_MAX: usize = 50;
 /// Time for which the record of a missing file stays after a task last needed it: 90 days, as for a data folder.
 const MISSING_KEPT: Duration = Duration::from_secs(90 * 24 * 3_600);
 
@@ -25,8 +29,8 @@ const MISSING_KEPT: Duration = Duration::from_secs(90 * 24 * 3_600);
 struct Record {
     /// Source of the file's mounts.
     source: String,
-    /// Digest of the archive that the file was unpacked from; absent if the source itself is the file.
-    copy_of: Option<String>,
+    /// Digests of the writable mounts that have had the copy, the newest last. Empty if the source itself is the file.
+    digests: Vec<String>,
 }
 
 /// A data file of this node.
@@ -43,19 +47,32 @@ impl DataFile {
 
     /// Returns the file's path on this node.
     pub fn place(&self) -> PathBuf {
-        if self.record.copy_of.is_some() {
-            self.dir.join(COPY)
-        } else {
+        if self.record.digests.is_empty() {
             PathBuf::from(&self.record.source)
+        } else {
+            self.dir.join(COPY)
         }
     }
 
-    /// Returns true if the file is a copy of other content than that of `digest`.
-    pub fn is_copy_of_other(&self, digest: &str) -> bool {
-        self.record
-            .copy_of
-            .as_deref()
-            .is_some_and(|own| own != digest)
+    /// Returns true if the file takes the place of the content with this digest.
+    pub fn stands_for(&self, digest: &str) -> bool {
+        let digests = &self.record.digests;
+        digests.is_empty() || digests.iter().any(|own| own == digest)
+    }
+
+    /// Records that a writable mount with this digest gets the file, so that the read-only mounts of its release get it, too.
+    pub fn add_digest(&mut self, digest: &str) -> io::Result<()> {
+        if self.stands_for(digest) {
+            return Ok(());
+        }
+        let digests = &mut self.record.digests;
+        digests.push(digest.to_owned());
+        digests.drain(..digests.len().saturating_sub(DIGESTS_MAX));
+        self.save()
+    }
+
+    fn save(&self) -> io::Result<()> {
+        atomic_file::write(&self.dir.join(RECORD), &serde_json::to_vec(&self.record)?)
     }
 
     /// Postpones the garbage collection of the record.
@@ -84,6 +101,27 @@ impl DataFiles {
         }
     }
 
+    /// Records that this node watches writes, unless it has done so before.
+    pub fn begin_watching(&self) -> io::Result<()> {
+        let marker = self.dir.join(FIRST_WATCH);
+        if marker.exists() {
+            return Ok(());
+        }
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.dir)?;
+        atomic_file::write(&marker, b"")
+    }
+
+    /// Returns true if a file was last changed before this node watched writes, so that a container may have done it.
+    pub fn has_unknown_author(&self, path: &Path) -> bool {
+        let changed_at = fs::metadata(path).map(|file| (file.ctime(), file.ctime_nsec()));
+        let first_watch = fs::metadata(self.dir.join(FIRST_WATCH))
+            .map(|marker| (marker.mtime(), marker.mtime_nsec()));
+        matches!((changed_at, first_watch), (Ok(changed_at), Ok(first_watch)) if changed_at <= first_watch)
+    }
+
     /// Returns the data file of a mount's source, even if someone has deleted its content.
     pub fn find(&self, source: &str) -> Option<DataFile> {
         DataFile::load(self.dir.join(name_for(source)))
@@ -101,12 +139,16 @@ impl DataFiles {
         if is_copy && !dir.join(COPY).exists() {
             fs::hard_link(mounted, dir.join(COPY))?;
         }
-        let record = Record {
+        let mut record = Record {
             source: source.to_owned(),
-            copy_of: is_copy.then(|| digest.to_owned()),
+            digests: Vec::new(),
         };
-        atomic_file::write(&dir.join(RECORD), &serde_json::to_vec(&record)?)?;
-        atomic_file::sync_name(&dir)?;
+        if is_copy {
+            record.digests.push(digest.to_owned());
+        }
+        let file = DataFile { record, dir };
+        file.save()?;
+        atomic_file::sync_name(&file.dir)?;
         atomic_file::sync_name(&self.dir)
     }
 
@@ -153,10 +195,27 @@ mod tests {
         fs::write(&copy, "order-2").unwrap();
         fs::remove_file(&copy).unwrap();
 
-        let file = files.find("/shop/app.db").unwrap();
+        let mut file = files.find("/shop/app.db").unwrap();
         assert_eq!(fs::read_to_string(file.place()).unwrap(), "order-2");
-        assert!(file.is_copy_of_other("second"));
-        assert!(!file.is_copy_of_other("first"));
+        assert!(file.stands_for("first"));
+        assert!(!file.stands_for("second"));
+        file.add_digest("second").unwrap();
+        assert!(files.find("/shop/app.db").unwrap().stands_for("second"));
+    }
+
+    #[test]
+    fn the_author_of_a_change_before_the_first_watch_is_unknown() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = DataFiles::new(dir.path());
+        let path = dir.path().join("acme.json");
+        fs::write(&path, "certificate").unwrap();
+        files.begin_watching().unwrap();
+        assert!(files.has_unknown_author(&path));
+
+        let marker = File::open(files.dir.join(FIRST_WATCH)).unwrap();
+        marker.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        files.begin_watching().unwrap();
+        assert!(!files.has_unknown_author(&path));
     }
 
     #[test]

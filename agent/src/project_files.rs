@@ -49,9 +49,13 @@ pub(crate) async fn blocking<T: Send + 'static, E: Into<Status> + Send + 'static
 
 impl ProjectFiles {
     pub fn new(state_dir: &Path, images: Fetcher) -> Self {
+        let data_files = DataFiles::new(state_dir);
+        if let Err(error) = data_files.begin_watching() {
+            tracing::warn!(%error, "can't create the folder of data files");
+        }
         Self {
             dir: state_dir.join(FOLDER),
-            data_files: DataFiles::new(state_dir),
+            data_files,
             images,
             turn: Mutex::default(),
         }
@@ -136,15 +140,22 @@ impl ProjectFiles {
         for (path, digest, mount) in binds {
             let is_data = mount.project_kind().is_data();
             written.extend((!is_data && !mount.read_only).then(|| mount.target.clone()));
-            if let Some(place) = self.data_file(&path, &digest, mount.read_only).await? {
+            if let Some(place) = self
+                .data_file(&path, &digest, later, mount.read_only)
+                .await?
+            {
                 mount.source = MountSource::Bind(place.to_string_lossy().into_owned());
                 continue;
             }
             let probed = path.clone();
             let later = later.to_vec();
+            let data_files = self.data_files.clone();
+            let is_writable = !mount.read_only;
             let uses_own = blocking(move || {
+                let may_be_data =
+                    is_data || (is_writable && data_files.has_unknown_author(Path::new(&probed)));
                 Ok::<_, Status>(
-                    node_has(&probed, is_data) && (is_data || !has_digest(&probed, &later)),
+                    node_has(&probed, is_data) && (may_be_data || !has_digest(&probed, &later)),
                 )
             });
             if uses_own.await? {
@@ -174,19 +185,25 @@ impl ProjectFiles {
         &self,
         source: &str,
         digest: &str,
+        later: &[String],
         is_read_only: bool,
     ) -> Result<Option<PathBuf>, Status> {
         let data_files = self.data_files.clone();
         let source = source.to_owned();
         let digest = digest.to_owned();
+        let later = later.to_vec();
         blocking(move || {
-            let Some(file) = data_files.find(&source) else {
+            let Some(mut file) = data_files.find(&source) else {
                 return Ok(None);
             };
-            // With `:ro`, a user makes it a project file again, whose edits are deployed.
-            if is_read_only && (file.is_copy_of_other(&digest) || !file.place().is_file()) {
+            // With `:ro` and other content, a user makes it a project file again. A rollback doesn't.
+            let mut digests = later.iter().chain([&digest]);
+            let is_meant = digests.any(|digest| file.stands_for(digest));
+            if is_read_only && !(is_meant && file.place().is_file()) {
                 return Ok(None);
             }
+            file.add_digest(&digest)
+                .map_err(|error| status_of(&error))?;
             file.mark_needed();
             let place = file.place();
             if !place.is_file() {
@@ -216,6 +233,15 @@ fn node_has(path: &String, is_data: bool) -> bool {
             || matches!(xattr::get(path, UNPACKED), Ok(Some(_)))
     };
     Path::new(path).exists() && (is_data || !is_left_over())
+}
+
+/// Returns true if someone has written to a copy since it was unpacked from the archive with this digest.
+pub(crate) fn is_written_copy(copy: &Path, digest: &str) -> bool {
+    // An entry point may change only the owner, which the digest includes.
+    let is_newer = fs::metadata(copy).is_ok_and(
+        |file| matches!((file.modified(), file.created()), (Ok(modified), Ok(created)) if modified > created),
+    );
+    is_newer && !has_digest(&copy.to_string_lossy(), &[digest.to_owned()])
 }
 
 /// Returns true if a deploy of a path would upload one of these digests.

@@ -6,7 +6,7 @@
 
 use super::assigned_task::AssignedTask;
 use crate::node_context::NodeContext;
-use crate::project_files::blocking;
+use crate::project_files::{blocking, is_written_copy};
 use api::model::Mount;
 use futures_util::future::join_all;
 use runtime::oci;
@@ -55,7 +55,8 @@ pub(super) async fn watch(node: &NodeContext, assigned: &AssignedTask, ended: &C
     let _end = WatchEnd(dir.watch_end());
     let id = assigned.task.id.to_string();
     join_all(files.iter().map(|file| async {
-        if is_written(node, &id, &file.place, since, ended).await {
+        if was_written_earlier(file).await || is_written(node, &id, &file.place, since, ended).await
+        {
             record(node, file).await;
         }
     }))
@@ -89,6 +90,17 @@ fn mounted_file<'a>(mount: &'a Mount, config: &oci::Spec) -> Option<MountedFile<
         digest: mount.options.project.as_ref()?.digest.as_deref()?,
         place: made.source().clone()?,
     })
+}
+
+/// Returns true for a copy that an earlier container has changed unnoticed, as under a release that didn't watch.
+async fn was_written_earlier(file: &MountedFile<'_>) -> bool {
+    if file.place == Path::new(file.source) {
+        return false;
+    }
+    let place = file.place.clone();
+    let digest = file.digest.to_owned();
+    let checked = support::task::spawn_blocking(move || is_written_copy(&place, &digest));
+    checked.await.unwrap_or(false)
 }
 
 /// Waits until the container has changed a file. Returns false if the container ends without that.

@@ -42,7 +42,13 @@ fn a_rollback_returns_an_edited_file_and_keeps_a_written_one() {
         server.deploy(&stack("manager", "sleep 9998"))?;
         server.prints("c exec s_app cat /app.conf", "second")?;
         server.prints(ROWS, "empty,order-1,order-2")?;
-        server.prints("paste -sd, app.db", "empty,order-1,order-2")
+        server.prints("paste -sd, app.db", "empty,order-1,order-2")?;
+
+        // The editor replaces the file, which the running container doesn't see.
+        let said =
+            server.ok(r"printf 'SQLite format 3\0 edited' >new; mv new app.db; c deploy s")?;
+        contains(&said, &["put the database into a folder"])?;
+        server.prints("c exec s_app grep -c edited /app.db", "1")
     });
 }
 
@@ -54,7 +60,7 @@ fn a_written_copy_stays_with_its_task() {
         add_row(manager, "order-1")?;
 
         let said = manager.ok("echo other >app.db; echo second >app.conf; c deploy s")?;
-        contains(&said, &["your changes to ./app.db are not deployed"])?;
+        contains(&said, &["changes to ./app.db are not deployed"])?;
         ensure!(!said.contains("anonymous volume"), "{said}");
         manager.prints("c exec s_app cat /app.conf", "second")?;
         manager.prints(ROWS, "empty,order-1")?;

@@ -6,17 +6,21 @@ use crate::{output, screen};
 use anyhow::{Context, Result, ensure};
 use api::model::{
     Message, Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath,
-    Service, ServiceSpec, StackSpec,
+    Service, ServiceSpec, StackSpec, Timestamp,
 };
 use api::proto::{DataFile, Digests, ListServicesRequest};
 use api::{message, warning};
 use rpc::chunks;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Seek, Write};
+use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 use tonic::Code;
 use volume_data::archive::{self, Owners};
+
+/// First bytes of a database of SQLite.
+const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 
 /// Archives to upload, and remarks for the user.
 #[derive(Default)]
@@ -65,6 +69,8 @@ struct Deployed {
     mount: Mount,
     /// The service should run and doesn't, perhaps for lack of this mount's files.
     is_stuck: bool,
+    /// Time of the service's last change.
+    changed_at: Timestamp,
 }
 
 /// Returns the mounts of a stack's deployed services.
@@ -81,6 +87,7 @@ async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Deployed>
     for row in rows {
         let is_stuck = row.wanted > 0 && row.running + row.completed == 0;
         let service = Service::try_from(row.service.unwrap_or_default())?;
+        let changed_at = service.meta.updated_at;
         mounts.extend(
             service
                 .spec
@@ -88,7 +95,11 @@ async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Deployed>
                 .container
                 .mounts
                 .into_iter()
-                .map(|mount| Deployed { mount, is_stuck }),
+                .map(|mount| Deployed {
+                    mount,
+                    is_stuck,
+                    changed_at,
+                }),
         );
     }
     Ok(mounts)
@@ -176,6 +187,7 @@ impl<'a> Project<'a> {
                     },
                 ))
             });
+            self.notes.extend(sqlite_warning(&path, &bind));
             let data_file = self.data_file(&path, &bind, deployed);
             let (source, mut project) = match root {
                 _ if let Some(kept) = data_file => kept,
@@ -261,18 +273,20 @@ impl<'a> Project<'a> {
             return None;
         }
         let written = &bind.written;
-        let mut old_mounts = deployed.iter().map(|old| &old.mount);
-        let kept = old_mounts.find_map(|old| {
-            let project = old
-                .options
-                .project
-                .as_ref()
-                .filter(|old| old.written == *written)?;
-            let file = self.find_data_file(old.writable_project_file()?)?;
-            Some((file, project.clone()))
+        let kept = deployed.iter().find_map(|old| {
+            let project = old.mount.options.project.as_ref()?;
+            let file = self.find_data_file(old.mount.writable_project_file()?)?;
+            (project.written == *written).then_some((file, project, old.changed_at))
         });
         let (file, project) = match kept {
-            Some(kept) => kept,
+            // An editor has replaced the file. Its containers still have the deleted one, so a new digest has to restart them.
+            Some((file, project, changed_at))
+                if file.place == path && is_created_after(path, changed_at) =>
+            {
+                let content = self.first_content(path);
+                (file, content.unwrap_or_else(|| project.clone()))
+            }
+            Some((file, project, _)) => (file, project.clone()),
             // The file has outlasted the removal of its stack or service.
             None => {
                 let file = self.find_data_file(&self.place(path, false))?;
@@ -292,7 +306,7 @@ impl<'a> Project<'a> {
             && pack(path, Owners::Kept).is_ok_and(|(digest, _)| Some(digest) != project.digest)
         {
             screen::remark(warning!(
-                "your changes to {written} are not deployed, because a container has written to its copy";
+                "changes to {written} are not deployed, because a container has written to its copy";
                 "edit {place} on {node},";
                 "or mount the file with :ro"
             ));
@@ -307,7 +321,7 @@ impl<'a> Project<'a> {
             .cloned()
     }
 
-    /// Returns the settings of a data file that no deployed service mounts. Nodes without the data get its content here.
+    /// Returns new settings for a data file. Nodes without the data get its content here.
     fn first_content(&mut self, path: &str) -> Option<ProjectPath> {
         let (digest, archive) = pack(path, Owners::Kept).ok()?;
         self.archives.insert(digest.clone(), archive);
@@ -447,6 +461,35 @@ pub fn holds_task(service: &ServiceSpec, target: &str) -> bool {
     let mut mounts = service.template.container.mounts.iter();
     service.mode.replicas() == Some(1)
         && mounts.any(|mount| mount.target == target && mount.writable_project_file().is_some())
+}
+
+fn is_created_after(path: &str, time: Timestamp) -> bool {
+    let created = fs::metadata(path).and_then(|file| file.created());
+    let since_epoch = created
+        .ok()
+        .and_then(|created| created.duration_since(UNIX_EPOCH).ok());
+    since_epoch.is_some_and(|age| i64::try_from(age.as_millis()).is_ok_and(|ms| ms > time.0))
+}
+
+/// Returns a warning for a single file that seems to be a database of SQLite. Its journal is a file beside it, in the container.
+fn sqlite_warning(path: &str, bind: &Bind<'_>) -> Option<Message> {
+    if bind.mounts.iter().all(|mount| mount.read_only) || !Path::new(path).is_file() {
+        return None;
+    }
+    let mut header = [0; SQLITE_HEADER.len()];
+    let has_header = File::open(path)
+        .and_then(|mut file| file.read_exact(&mut header))
+        .is_ok_and(|()| header == *SQLITE_HEADER);
+    let is_empty = fs::metadata(path).is_ok_and(|file| file.len() == 0);
+    let has_name = [".db", ".sqlite", ".sqlite3"]
+        .iter()
+        .any(|end| path.ends_with(end));
+    (has_header || (is_empty && has_name)).then(|| {
+        warning!(
+            "SQLite keeps its last commits in a file beside {}, which a restart loses unless the program has closed the database", bind.written;
+            "put the database into a folder, and mount that"
+        )
+    })
 }
 
 /// Returns the digest and the archive of a path.

@@ -52,6 +52,7 @@ impl Batch {
                 if listing::differs(old.as_deref(), new.as_deref()) {
                     self.listed_tasks(*id, state);
                 }
+                self.dependent_tasks(old.as_deref(), new.as_deref(), state);
                 // The tasks of a removed stack can be reached while their services exist.
                 if new.is_none() {
                     for task in state.tasks_of_service(*id) {
@@ -104,6 +105,22 @@ impl Batch {
     fn service(&mut self, service: &Service) {
         for network in networks_of(service) {
             self.services.entry(network).or_default().insert(service.id);
+        }
+    }
+
+    /// Adds the tasks that may have other dependencies after a change of a service, because they depend on it.
+    fn dependent_tasks(&mut self, old: Option<&Service>, new: Option<&Service>, state: &State) {
+        let before = old.map_or(&[][..], |service| &service.spec.depends_on);
+        let after = new.map_or(&[][..], |service| &service.spec.depends_on);
+        let stack = new
+            .or(old)
+            .and_then(|service| service.spec.stack.as_deref());
+        if let Some(stack) = stack
+            && before != after
+        {
+            for other in state.services_of_stack(stack) {
+                self.listed_tasks(other.id, state);
+            }
         }
     }
 

@@ -41,6 +41,8 @@ struct Session {
 struct Told {
     task: Arc<Task>,
     listing: Option<TaskListing>,
+    /// Services that stop after the task at a shutdown.
+    dependencies: Vec<String>,
     /// Payloads of its template, which may be deleted before the task is.
     payloads: BTreeSet<PayloadId>,
 }
@@ -351,10 +353,17 @@ impl Session {
             .filter(|task| view::is_assigned(task, node))
             .cloned();
         let listing = now.as_ref().and_then(|task| listing::of_task(state, task));
+        let dependencies = now
+            .as_ref()
+            .map(|task| view::dependencies(state, task))
+            .unwrap_or_default();
         match (now, self.tasks.get(&id)) {
             (Some(now), was)
-                if was
-                    .is_none_or(|was| !same_to_node(&was.task, &now) || was.listing != listing) =>
+                if was.is_none_or(|was| {
+                    !same_to_node(&was.task, &now)
+                        || was.listing != listing
+                        || was.dependencies != dependencies
+                }) =>
             {
                 // A task without a template can't run and is about to be removed.
                 let Some(assigned) = view::assigned_task(state, &now) else {
@@ -374,6 +383,7 @@ impl Session {
                     Told {
                         task: now,
                         listing,
+                        dependencies,
                         payloads,
                     },
                 );

@@ -61,18 +61,13 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     if is_on_trial || !template.container.assets.is_empty() {
         earlier_images = crate::images::earlier::of_task(state, task);
     }
-    let mut depends_on = Vec::new();
-    if let Some(stack) = &stack {
-        let needed = state.stop_order(stack).needed_by(&task.service_name);
-        depends_on.extend(needed.into_iter().map(str::to_owned));
-    }
     Some(AssignedTask {
         task: Some(task.into()),
         template: Some((&**template).into()),
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
-        depends_on,
+        depends_on: dependencies(state, task),
         is_on_trial,
         earlier_images: earlier_images.iter().map(Into::into).collect(),
         awaited_routes,
@@ -88,6 +83,20 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
             .as_ref()
             .map(Into::into),
     })
+}
+
+/// Returns the names of the services that a task's service depends on, also through others.
+pub fn dependencies(state: &State, task: &Task) -> Vec<String> {
+    let Some(service) = state.services().get(&task.service) else {
+        return Vec::new();
+    };
+    match &service.spec.stack {
+        Some(stack) if !service.spec.depends_on.is_empty() => {
+            let needed = state.stop_order(stack).needed_by(&service.spec.name);
+            needed.into_iter().map(str::to_owned).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns true if names and published ports lead to a task. A ready task on a node that is down stays only while its

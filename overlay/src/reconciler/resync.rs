@@ -23,7 +23,7 @@ pub(super) enum Step {
     Surroundings,
     Network(u32),
     /// A task with its desired state.
-    Task(TaskId, TaskNetState),
+    Task(TaskId, Box<TaskNetState>),
     Ingress,
     Leftovers,
 }
@@ -42,7 +42,11 @@ impl State {
         let tasks = desired(&self.context.params, &self.view, self.locals()).tasks;
         let mut steps = VecDeque::from([Step::Host, Step::Surroundings]);
         steps.extend(self.networks.keys().copied().map(Step::Network));
-        steps.extend(tasks.into_iter().map(|(id, task)| Step::Task(id, task)));
+        steps.extend(
+            tasks
+                .into_iter()
+                .map(|(id, task)| Step::Task(id, Box::new(task))),
+        );
         steps.extend([Step::Ingress, Step::Leftovers]);
         steps
     }

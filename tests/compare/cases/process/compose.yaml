@@ -10,7 +10,7 @@ services:
     command: sh -c 'echo from-tuned >&2; exec sleep 9999'
     user: "1000:1001"
     group_add: ["2000"]
-    working_dir: /work/here
+    working_dir: /app/here
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     ulimits:

@@ -3,6 +3,7 @@
 //! `data-files/NAME/record.json` marks one, where NAME stands for the source of its mounts. If the node lacks that path, the
 //! container has written to a copy. `file` beside the record is then a hard link to that copy, so it outlasts the uploaded archive.
 
+use crate::saved_state;
 use crate::volumes::name_for;
 use api::model::REPORTED_PATHS_MAX;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,7 @@ use support::atomic_file;
 pub(crate) const FOLDER: &str = "data-files";
 const RECORD: &str = "record.json";
 const COPY: &str = "file";
-/// File whose time is the node's first start with a release that watches writes.
+/// File in the agent's folder whose time is the node's first start with a release that watches writes.
 const FIRST_WATCH: &str = "first-watch";
 /// Number of digests in a record. A stack keeps no more releases.
 const DIGESTS_MAX: usize = 50;
@@ -92,33 +93,30 @@ impl DataFile {
 #[derive(Debug, Clone)]
 pub(crate) struct DataFiles {
     dir: PathBuf,
+    first_watch: PathBuf,
 }
 
 impl DataFiles {
     pub fn new(state_dir: &Path) -> Self {
         Self {
             dir: state_dir.join(FOLDER),
+            first_watch: state_dir.join(saved_state::FOLDER).join(FIRST_WATCH),
         }
     }
 
     /// Records that this node watches writes, unless it has done so before.
     pub fn begin_watching(&self) -> io::Result<()> {
-        let marker = self.dir.join(FIRST_WATCH);
-        if marker.exists() {
+        if self.first_watch.exists() {
             return Ok(());
         }
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.dir)?;
-        atomic_file::write(&marker, b"")
+        atomic_file::write(&self.first_watch, b"")
     }
 
     /// Returns true if a file was last changed before this node watched writes, so that a container may have done it.
     pub fn has_unknown_author(&self, path: &Path) -> bool {
         let changed_at = fs::metadata(path).map(|file| (file.ctime(), file.ctime_nsec()));
-        let first_watch = fs::metadata(self.dir.join(FIRST_WATCH))
-            .map(|marker| (marker.mtime(), marker.mtime_nsec()));
+        let first_watch =
+            fs::metadata(&self.first_watch).map(|marker| (marker.mtime(), marker.mtime_nsec()));
         matches!((changed_at, first_watch), (Ok(changed_at), Ok(first_watch)) if changed_at <= first_watch)
     }
 
@@ -209,10 +207,11 @@ mod tests {
         let files = DataFiles::new(dir.path());
         let path = dir.path().join("acme.json");
         fs::write(&path, "certificate").unwrap();
+        fs::create_dir(dir.path().join(saved_state::FOLDER)).unwrap();
         files.begin_watching().unwrap();
         assert!(files.has_unknown_author(&path));
 
-        let marker = File::open(files.dir.join(FIRST_WATCH)).unwrap();
+        let marker = File::open(&files.first_watch).unwrap();
         marker.set_modified(SystemTime::UNIX_EPOCH).unwrap();
         files.begin_watching().unwrap();
         assert!(!files.has_unknown_author(&path));

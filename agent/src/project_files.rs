@@ -51,7 +51,7 @@ impl ProjectFiles {
     pub fn new(state_dir: &Path, images: Fetcher) -> Self {
         let data_files = DataFiles::new(state_dir);
         if let Err(error) = data_files.begin_watching() {
-            tracing::warn!(%error, "can't create the folder of data files");
+            tracing::warn!(%error, "can't record since when this node watches the writes to project files");
         }
         Self {
             dir: state_dir.join(FOLDER),

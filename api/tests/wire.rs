@@ -65,7 +65,13 @@ fn now() -> Wire {
 }
 
 /// Messages that were renamed since a release was recorded, as (recorded name, current name).
-const RENAMED: [(&str, &str); 2] = [("Blob", "Payload"), ("BLOB", "PAYLOAD")];
+const RENAMED: [(&str, &str); 5] = [
+    ("Blob", "Payload"),
+    ("BLOB", "PAYLOAD"),
+    ("WayBackStep", "RollbackStep"),
+    ("WAY_BACK_STEP", "ROLLBACK_STEP"),
+    ("WayBack", "AutomaticRollback"),
+];
 
 fn folder() -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire"))

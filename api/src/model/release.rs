@@ -1,8 +1,8 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
 use super::{
-    CopyId, FailureCause, Message, Network, Payload, ReleaseWatch, Route, ServiceId, ServiceSpec,
-    Stack, TaskTemplate, Timestamp, WayBack,
+    AutomaticRollback, CopyId, FailureCause, Message, Network, Payload, ReleaseWatch, Route,
+    ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp,
 };
 use crate::proto;
 use crate::wire::Proto;
@@ -77,7 +77,7 @@ pub struct Release {
     #[proto(default)]
     pub watch: ReleaseWatch,
     /// Present in the phase `Returning`.
-    pub way_back: Option<WayBack>,
+    pub rollback: Option<AutomaticRollback>,
 }
 
 /// Everything that a rollback needs to bring a removed stack back. Needs [`LEVEL_0_5`](super::LEVEL_0_5).

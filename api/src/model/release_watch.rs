@@ -1,4 +1,4 @@
-//! The verdict on a release, and its way back. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+//! The verdict on a release, and its rollback. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
 
 use super::{Message, Release, SiteAnswer};
 use crate::wire::Proto;
@@ -14,7 +14,7 @@ pub struct ReleaseWatch {
     /// Services whose images the stack builds.
     pub built: BTreeSet<String>,
     /// Services whose `failure_action` allows the return of the stack. Empty in a rollback.
-    pub may_go_back: BTreeSet<String>,
+    pub may_roll_back: BTreeSet<String>,
     /// The stack's routes, and the published ports that listened before the release.
     pub checks: Vec<SiteCheck>,
     /// Ports of the services that ran before the release.
@@ -28,8 +28,8 @@ pub struct ReleaseWatch {
 impl ReleaseWatch {
     /// Returns true if the Compose file lets the stack return after a failure.
     #[must_use]
-    pub fn allows_way_back(&self) -> bool {
-        !self.may_go_back.is_empty() && self.changed.is_subset(&self.may_go_back)
+    pub fn allows_rollback(&self) -> bool {
+        !self.may_roll_back.is_empty() && self.changed.is_subset(&self.may_roll_back)
     }
 }
 
@@ -43,7 +43,7 @@ pub struct SiteCheck {
     pub port: u16,
     /// Answer before the switch.
     pub before: SiteAnswer,
-    /// Answer at the verdict, or after the way back.
+    /// Answer at the verdict, or after the rollback.
     pub after: SiteAnswer,
 }
 
@@ -83,10 +83,10 @@ pub struct ServicePorts {
 
 /// The return of a failed release's stack to an earlier release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
-pub struct WayBack {
+pub struct AutomaticRollback {
     /// Number of the earlier release.
     pub to: u32,
-    pub step: WayBackStep,
+    pub step: RollbackStep,
     /// Services that keep the failed release's version.
     pub stays: Vec<StayingService>,
     /// Reason why the return was refused, or why a service doesn't work after it.
@@ -94,7 +94,7 @@ pub struct WayBack {
     pub problem: Message,
 }
 
-impl WayBack {
+impl AutomaticRollback {
     /// Returns true if a service keeps the failed release's version.
     #[must_use]
     pub fn leaves_out(&self, service: &str) -> bool {
@@ -102,9 +102,9 @@ impl WayBack {
     }
 }
 
-/// Progress of a [`WayBack`].
+/// Progress of a [`AutomaticRollback`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Proto)]
-pub enum WayBackStep {
+pub enum RollbackStep {
     /// The leader compares the volumes. No service has returned yet.
     #[default]
     Due,
@@ -127,19 +127,19 @@ pub struct StayingService {
 }
 
 impl Release {
-    /// Returns the way back, once it has given the services their earlier configurations.
+    /// Returns the rollback, once it has given the services their earlier configurations.
     #[must_use]
-    pub fn returned(&self) -> Option<&WayBack> {
-        self.way_back
+    pub fn returned(&self) -> Option<&AutomaticRollback> {
+        self.rollback
             .as_ref()
-            .filter(|back| matches!(back.step, WayBackStep::Switched | WayBackStep::Done))
+            .filter(|back| matches!(back.step, RollbackStep::Switched | RollbackStep::Done))
     }
 
-    /// Returns true while the leader works on the way back, provided that no later release has taken its place.
+    /// Returns true while the leader works on the rollback, provided that no later release has taken its place.
     #[must_use]
     pub fn is_returning(&self) -> bool {
-        self.way_back
+        self.rollback
             .as_ref()
-            .is_some_and(|back| matches!(back.step, WayBackStep::Due | WayBackStep::Switched))
+            .is_some_and(|back| matches!(back.step, RollbackStep::Due | RollbackStep::Switched))
     }
 }

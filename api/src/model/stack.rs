@@ -84,5 +84,5 @@ pub struct StackService {
     pub is_built: bool,
     /// A failed release may return it with its stack, because the file sets neither `failure_action: pause` nor `continue`.
     #[serde(skip)]
-    pub may_go_back: bool,
+    pub may_roll_back: bool,
 }

@@ -430,7 +430,7 @@ impl Run<'_> {
             started_at: self.at,
             ..UpdateStatus::default()
         };
-        let (previous, proven) = self.way_back(&old, &spec, update.as_ref());
+        let (previous, proven) = self.previous_after(&old, &spec, update.as_ref());
         let new = Service {
             id,
             meta: self.changed_meta(old.meta),

@@ -196,14 +196,14 @@ impl State {
         let is_on_trial = release.is_open()
             && release.watch.changed.contains(&spec.name)
             && release.has(&spec.name, &spec.template)
-            && self.way_back_target(release).is_some();
+            && self.automatic_rollback_target(release).is_some();
         is_on_trial.then_some(release)
     }
 
     /// Returns the release to which a stack returns by itself if this one fails.
     #[must_use]
-    pub fn way_back_target(&self, release: &Release) -> Option<&Release> {
-        if release.restores.is_some() || !release.watch.allows_way_back() {
+    pub fn automatic_rollback_target(&self, release: &Release) -> Option<&Release> {
+        if release.restores.is_some() || !release.watch.allows_rollback() {
             return None;
         }
         // A user has left the version before an unfinished rollback, and may have replaced its data.

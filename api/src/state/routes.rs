@@ -2,9 +2,9 @@
 
 use super::{State, Stored};
 use crate::model::{
-    Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Release, ReleaseResult,
-    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, UpdateState, WayBack,
-    is_in_zone, is_private_host,
+    AutomaticRollback, Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Release,
+    ReleaseResult, Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate,
+    UpdateState, is_in_zone, is_private_host,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Returns true if a change by hand has worked since the stack returned from a release.
-    fn is_changed_after_return(&self, release: &Release, back: &WayBack) -> bool {
+    fn is_changed_after_return(&self, release: &Release, back: &AutomaticRollback) -> bool {
         let target = self
             .applied_releases(&release.stack)
             .find(|other| other.number == back.to);

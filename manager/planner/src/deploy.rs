@@ -5,6 +5,7 @@
 //! stack's secrets and configs: a payload never changes, so a file with other content creates another version of the
 //! same name. The services then refer to that version, and their tasks are replaced as after any other change.
 
+mod automatic_rollback;
 mod changes;
 pub mod cluster_at;
 mod dependents;
@@ -25,15 +26,14 @@ mod starts;
 pub mod switch;
 mod warnings;
 mod watch;
-mod way_back;
 
+pub use automatic_rollback::automatic_rollback;
 pub use changes::between_releases;
 pub use release::Author;
 pub use rollback::{Rollback, rollback};
 pub use route_ports::unchecked as unchecked_ports;
 pub use routes::{host_port_conflict, notes as route_notes};
 pub use switch::{overtaken, postponed, switch};
-pub use way_back::way_back;
 
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::{guard, lookup, networks, size_limit, validate, volumes};

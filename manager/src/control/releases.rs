@@ -118,7 +118,7 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
     let mut aftermath = Vec::new();
     let mut suspects = Vec::new();
     if is_current {
-        let has_problem = release.way_back.iter().any(|back| !back.problem.is_empty());
+        let has_problem = release.rollback.iter().any(|back| !back.problem.is_empty());
         if !has_problem || gets_reasons(control) {
             aftermath = aftermath::lines(state, release);
         }
@@ -133,7 +133,7 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
     let live = checks
         .iter()
         .filter(|check| !check.url.is_empty() && check.after.works());
-    let staying = release.way_back.iter().flat_map(|back| &back.stays);
+    let staying = release.rollback.iter().flat_map(|back| &back.stays);
     ReleaseRow {
         number: release.number,
         at: stored.meta.created_at.0,

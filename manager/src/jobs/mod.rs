@@ -4,6 +4,7 @@
 //! has pure [`Rules`] and a thin [`Work`]. The pure [`Agenda`] applies the rules, and `runner` does the waiting.
 
 pub(crate) mod archives;
+mod automatic_rollback;
 pub mod backups;
 pub(crate) mod checks;
 pub(crate) mod dns;
@@ -19,7 +20,6 @@ pub(crate) mod spares;
 pub mod standbys;
 pub(crate) mod state_backups;
 pub(crate) mod state_upload;
-mod way_back;
 
 use crate::leader::Leader;
 use api::state::{Event, State};

@@ -55,7 +55,9 @@ impl Work for Job {
                 let point = Point::of_step(release, &self.step).ok_or_else(Failure::outdated)?;
                 save(leader, &state, point, record.meta.created_at).await
             }
-            Step::Return => return super::way_back::attempt(leader, &state, release).await,
+            Step::Return => {
+                return super::automatic_rollback::attempt(leader, &state, release).await;
+            }
             Step::Switch => return Err(Failure::outdated()),
         };
         let report = attempt.unwrap_or_else(Report::Failed);

@@ -75,7 +75,7 @@ pub(crate) fn starts_first(service: &Service) -> bool {
     } else {
         &spec.update
     };
-    // Without `rollback_config`, the way back interrupts a service no more than its update.
+    // Without `rollback_config`, the rollback interrupts a service no more than its update.
     let policy = if policy.is_default() {
         &spec.update
     } else {

@@ -188,7 +188,7 @@ fn event_of_services(
     if verdict::is_settled(state, release, &services) && !release.watch.awaits_site {
         return Some(Event::Worked);
     }
-    if let Some(event) = verdict::way_back(state, release, &services) {
+    if let Some(event) = verdict::rollback(state, release, &services) {
         return Some(event);
     }
     if release.result != ReleaseResult::Deploying {

@@ -1,6 +1,6 @@
 //! The steps of a release that need work by the leader.
 
-use api::model::{Command, Release, ReleasePhase, Route, Service, ServiceSpec, Task, WayBackStep};
+use api::model::{Command, Release, ReleasePhase, RollbackStep, Route, Service, ServiceSpec, Task};
 use api::state::State;
 
 /// Work for a release. A step can be repeated, so a new leader begins it again.
@@ -29,7 +29,7 @@ pub fn next(release: &Release) -> Option<Step> {
     let trial = (!release.untried.is_empty()).then_some(Step::TryRoutes);
     match release.phase {
         ReleasePhase::Returning => {
-            (release.way_back.as_ref()?.step == WayBackStep::Due).then_some(Step::Return)
+            (release.rollback.as_ref()?.step == RollbackStep::Due).then_some(Step::Return)
         }
         _ if release.is_final => None,
         // The services that it removes wait for this, also after a change by hand.

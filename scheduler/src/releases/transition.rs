@@ -4,8 +4,8 @@
 //! PHASE
 //!   preparing ─────────────── Switched ────────────────► switching ─ ServicesReady, Worked ─► watching
 //!       └─ DataDownloaded ─► restoring ─ Switched ──────────┘
-//!   switching, watching ─ FailedWithWayBack ─► returning: due ─┬─ SwitchedBack ─► switched ─ Returned ─► done
-//!                                                              └─ WayBackRefused ─► refused
+//!   switching, watching ─ FailedWithRollback ─► returning: due ─┬─ SwitchedBack ─► switched ─ Returned ─► done
+//!                                                              └─ RollbackRefused ─► refused
 //!
 //!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, SiteTried, ServicesStarting, ServiceTroubled
 //!
@@ -16,7 +16,7 @@
 //!       └──────── Retried, ImageFetched ──────────────────────────────┘
 //!
 //!   GivenUp makes any result final. So do RestoreFailed, and a StepFailed that isn't about an image.
-//!   FailedForGood and FailedWithWayBack give a final failure. Crashing only marks a release that has succeeded.
+//!   FailedForGood and FailedWithRollback give a final failure. Crashing only marks a release that has succeeded.
 //! ```
 //!
 //! A release that has nothing to prepare is switched in the transaction that creates it. The events come from a scheduling pass
@@ -24,8 +24,8 @@
 
 use super::steps::Step;
 use api::model::{
-    FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleaseData, ReleasePhase, ReleaseResult,
-    SiteCheck, StayingService, Timestamp, WayBack, WayBackStep, release_text,
+    AutomaticRollback, FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleaseData,
+    ReleasePhase, ReleaseResult, RollbackStep, SiteCheck, StayingService, Timestamp, release_text,
 };
 
 /// Longest reason of a failure. It has room for a health check's output and the advice after it.
@@ -78,7 +78,7 @@ pub enum Event {
     /// The site fails, and the stack doesn't return by itself.
     FailedForGood(FailureCause, Fault),
     /// It has failed, and the stack returns to the release with the number `to`.
-    FailedWithWayBack {
+    FailedWithRollback {
         cause: FailureCause,
         fault: Fault,
         to: u32,
@@ -86,8 +86,8 @@ pub enum Event {
     /// All services but these have received their earlier configurations.
     SwitchedBack(Vec<StayingService>),
     /// The earlier release can't run, for this reason.
-    WayBackRefused(Message),
-    /// The way back has ended with these answers. `problem` names a service that doesn't work, if there is one.
+    RollbackRefused(Message),
+    /// The rollback has ended with these answers. `problem` names a service that doesn't work, if there is one.
     Returned {
         checks: Vec<SiteCheck>,
         problem: Message,
@@ -190,26 +190,26 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
             fail(&mut next, cause, fault);
             next.is_final = true;
         }
-        Event::FailedWithWayBack { cause, fault, to } => {
+        Event::FailedWithRollback { cause, fault, to } => {
             fail(&mut next, cause, fault);
             next.is_final = true;
             next.phase = ReleasePhase::Returning;
-            next.way_back = Some(WayBack {
+            next.rollback = Some(AutomaticRollback {
                 to,
-                ..WayBack::default()
+                ..AutomaticRollback::default()
             });
         }
         Event::SwitchedBack(stays) => {
             next.leaving.clear();
             next.untried.clear();
-            enter(&mut next, WayBackStep::Switched).stays = stays;
+            enter(&mut next, RollbackStep::Switched).stays = stays;
         }
-        Event::WayBackRefused(problem) => {
-            enter(&mut next, WayBackStep::Refused).problem = release_text(problem)
+        Event::RollbackRefused(problem) => {
+            enter(&mut next, RollbackStep::Refused).problem = release_text(problem)
         }
         Event::Returned { checks, problem } => {
             next.watch.checks = checks;
-            enter(&mut next, WayBackStep::Done).problem = release_text(problem);
+            enter(&mut next, RollbackStep::Done).problem = release_text(problem);
         }
         Event::Crashing(service) => next.watch.crashing = service.unwrap_or_default(),
         Event::Replaced => set_result(&mut next, ReleaseResult::Replaced),
@@ -230,8 +230,8 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
     next
 }
 
-fn enter(release: &mut Release, step: WayBackStep) -> &mut WayBack {
-    let back = release.way_back.get_or_insert_default();
+fn enter(release: &mut Release, step: RollbackStep) -> &mut AutomaticRollback {
+    let back = release.rollback.get_or_insert_default();
     back.step = step;
     back
 }

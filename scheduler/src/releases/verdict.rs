@@ -97,10 +97,10 @@ pub(super) fn is_settled(state: &State, release: &Release, services: &[Judged<'_
     services.iter().all(Judged::works) && release.untried.is_empty() && !awaits_removals
 }
 
-/// Returns the event that starts the way back as soon as a changed service has failed. Its restarts would keep the site down.
-pub(super) fn way_back(state: &State, release: &Release, services: &[Judged<'_>]) -> Option<Event> {
+/// Returns the event that starts the rollback as soon as a changed service has failed. Its restarts would keep the site down.
+pub(super) fn rollback(state: &State, release: &Release, services: &[Judged<'_>]) -> Option<Event> {
     if let Some(fault) = late_crashes::fault(state, release) {
-        return Some(Event::FailedWithWayBack {
+        return Some(Event::FailedWithRollback {
             cause: FailureCause::Crash,
             fault,
             to: target(state, release)?,
@@ -113,7 +113,7 @@ pub(super) fn way_back(state: &State, release: &Release, services: &[Judged<'_>]
         .filter_map(|judged| state.service_by_name(&judged.spec.name))
         .find(|service| has_failed(state, service))?;
     let update = failed.paused()?;
-    Some(Event::FailedWithWayBack {
+    Some(Event::FailedWithRollback {
         cause: update.cause,
         fault: Fault::new(&failed.spec.name, &update.message),
         to: target(state, release)?,
@@ -133,7 +133,7 @@ fn has_failed(state: &State, service: &Service) -> bool {
             .any(|task| task.has_exited())
 }
 
-/// Returns the event that starts the way back, if another event has just turned `old` into the failed release `new`.
+/// Returns the event that starts the rollback, if another event has just turned `old` into the failed release `new`.
 pub(super) fn after_failure(state: &State, old: &Release, new: &Release) -> Option<Event> {
     let is_of_new_version = match new.cause {
         FailureCause::Crash | FailureCause::Route | FailureCause::Requests | FailureCause::Job => {
@@ -150,10 +150,10 @@ pub(super) fn after_failure(state: &State, old: &Release, new: &Release) -> Opti
         | FailureCause::Conflict => false,
     };
     let has_failed = old.is_open() && new.is_applied() && new.result == ReleaseResult::Failed;
-    if !has_failed || !is_of_new_version || new.way_back.is_some() {
+    if !has_failed || !is_of_new_version || new.rollback.is_some() {
         return None;
     }
-    Some(Event::FailedWithWayBack {
+    Some(Event::FailedWithRollback {
         cause: new.cause,
         fault: Fault::new(&new.culprit, &new.reason),
         to: target(state, new)?,
@@ -172,5 +172,5 @@ fn target(state: &State, release: &Release) -> Option<u32> {
     if !is_untouched || newest.restores.is_some() {
         return None;
     }
-    Some(state.way_back_target(release)?.number)
+    Some(state.automatic_rollback_target(release)?.number)
 }

@@ -297,7 +297,7 @@ fn service(
     StackService {
         addresses: BTreeMap::new(),
         is_built: false,
-        may_go_back: false,
+        may_roll_back: false,
         spec: ServiceSpec {
             name: full.into(),
             stack: Some(stack.into()),

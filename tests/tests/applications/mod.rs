@@ -1,6 +1,7 @@
 //! Compose files, services, jobs and releases.
 
 mod assets;
+mod automatic_rollback;
 mod availability;
 mod builds;
 mod causes;
@@ -24,4 +25,3 @@ mod uncovered;
 mod update_waits;
 mod updates;
 mod uploads;
-mod way_back;

@@ -251,7 +251,7 @@ pub(super) fn read<'n>(
         .get("deploy")
         .and_then(|deploy| deploy.get("update_config"));
     let action = update.and_then(|update| update.node.get("failure_action"));
-    let may_go_back = action.is_none_or(|action| action.node.value.is_null())
+    let may_roll_back = action.is_none_or(|action| action.node.value.is_null())
         || spec.update.failure_action == api::model::FailureAction::Rollback;
     Read {
         has_restart: restarts.any(|node| !node.value.is_null()),
@@ -260,7 +260,7 @@ pub(super) fn read<'n>(
             addresses: joined.addresses,
             payloads: files,
             is_built: false,
-            may_go_back,
+            may_roll_back,
             spec,
         },
         default_network: joined.default_network,

@@ -13,7 +13,7 @@ fn has_same_tasks(a: &ServiceSpec, b: &ServiceSpec) -> bool {
 
 impl Run<'_> {
     /// Returns `previous` and `proven` of a service that gets this configuration and this state of its update.
-    pub(super) fn way_back(
+    pub(super) fn previous_after(
         &self,
         old: &Service,
         spec: &ServiceSpec,

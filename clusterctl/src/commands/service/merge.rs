@@ -294,7 +294,7 @@ mod tests {
         let (service, _) = compose::read(compose::example(settings, &Lists::default())).unwrap();
         // Only the releases of stacks read this field.
         StackService {
-            may_go_back: false,
+            may_roll_back: false,
             ..service
         }
     }

@@ -144,7 +144,7 @@ impl Plan {
         let lists = [&reply.created, &reply.updated, &reply.removed];
         lists.iter().any(|list| !list.is_empty())
             || newest.is_some_and(|last| match reply.restores {
-                _ if !last.is_applied() || last.way_back.is_some() => true,
+                _ if !last.is_applied() || last.rollback.is_some() => true,
                 // Without a release, the next rollback would have the same target.
                 Some(to) => last.number != to && last.restores != Some(to),
                 // The file has caught up with changes by hand, and a later rollback should return to it.

@@ -50,7 +50,7 @@ pub fn keep(state: &State, name: &str, at: Timestamp) -> Option<Op> {
         release.is_final |= release.is_open();
         release.leaving.clear();
         if release.is_returning() {
-            release.way_back = None;
+            release.rollback = None;
         }
     }
     let has_worked = releases

@@ -15,7 +15,7 @@ fn service(stack: &str, name: &str, networks: &[&str]) -> (String, StackService)
     let service = StackService {
         addresses: BTreeMap::new(),
         is_built: false,
-        may_go_back: false,
+        may_roll_back: false,
         spec,
         networks,
         payloads: vec![],

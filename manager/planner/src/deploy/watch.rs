@@ -2,7 +2,7 @@
 
 use crate::site::{self, Measurement};
 use api::model::{
-    LEVEL_0_6, Release, ReleaseResult, ReleaseWatch, SiteCheck, StackSpec, Timestamp, WayBackStep,
+    LEVEL_0_6, Release, ReleaseResult, ReleaseWatch, RollbackStep, SiteCheck, StackSpec, Timestamp,
 };
 use api::state::State;
 use scheduler::releases::verdict::{broken_services, changed_services};
@@ -14,8 +14,8 @@ pub(super) fn of_file(stack: &StackSpec) -> ReleaseWatch {
         if service.is_built {
             watch.built.insert(name.clone());
         }
-        if service.may_go_back {
-            watch.may_go_back.insert(name.clone());
+        if service.may_roll_back {
+            watch.may_roll_back.insert(name.clone());
         }
     }
     watch
@@ -84,7 +84,7 @@ fn path_of(url: &str) -> Option<&str> {
 /// Returns true if a release that has not worked may be the reason why the site fails now.
 fn may_break_site(state: &State, release: &Release) -> bool {
     let is_undone = release.returned().is_some_and(|back| {
-        back.step == WayBackStep::Done && back.stays.is_empty() && back.problem.is_empty()
+        back.step == RollbackStep::Done && back.stays.is_empty() && back.problem.is_empty()
     }) && !release
         .watch
         .checks

@@ -1,7 +1,8 @@
 //! Describes the stored result of a release, for `deploy`, `status` and the dashboard alike.
 
 use api::model::{
-    AnswerKind, Message, Release, ReleaseResult, SiteCheck, StayingService, WayBack, WayBackStep,
+    AnswerKind, AutomaticRollback, Message, Release, ReleaseResult, RollbackStep, SiteCheck,
+    StayingService,
 };
 use api::state::State;
 use api::text::few;
@@ -14,10 +15,10 @@ const CHECKS_MAX: usize = 3;
 /// Returns the lines about what runs after a release that has not succeeded.
 #[must_use]
 pub fn lines(state: &State, release: &Release) -> Vec<Message> {
-    match &release.way_back {
+    match &release.rollback {
         _ if release.result == ReleaseResult::Succeeded => Vec::new(),
         Some(back) => {
-            let mut lines = vec![of_way_back(release, back)];
+            let mut lines = vec![of_rollback(release, back)];
             lines.extend(
                 back.stays
                     .iter()
@@ -37,7 +38,7 @@ pub fn lines(state: &State, release: &Release) -> Vec<Message> {
     }
 }
 
-fn of_way_back(release: &Release, back: &WayBack) -> Message {
+fn of_rollback(release: &Release, back: &AutomaticRollback) -> Message {
     let to = back.to;
     let problem = back.problem.cause();
     let stack = if back.stays.is_empty() {
@@ -46,16 +47,16 @@ fn of_way_back(release: &Release, back: &WayBack) -> Message {
         format!("the rest of stack {}", release.stack)
     };
     match back.step {
-        WayBackStep::Due | WayBackStep::Switched => {
+        RollbackStep::Due | RollbackStep::Switched => {
             message!("{stack} is returning to release {to}")
         }
-        WayBackStep::Refused => {
+        RollbackStep::Refused => {
             message!("{stack} can't return to release {to} by itself: {problem}")
         }
-        WayBackStep::Done if !problem.is_empty() => {
+        RollbackStep::Done if !problem.is_empty() => {
             message!("{stack} is back on release {to}, but {problem}")
         }
-        WayBackStep::Done => message!(
+        RollbackStep::Done => message!(
             "{stack} is back on release {to}{}",
             answers(&release.watch.checks)
         ),
@@ -82,7 +83,7 @@ fn answers(checks: &[SiteCheck]) -> String {
     )
 }
 
-fn of_staying(release: &Release, back: &WayBack, staying: &StayingService) -> Message {
+fn of_staying(release: &Release, back: &AutomaticRollback, staying: &StayingService) -> Message {
     let StayingService {
         service,
         path,

@@ -2,8 +2,8 @@
 
 use api::findings::{event_severity, sentence};
 use api::model::{
-    Command, Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, Severity, Subject,
-    SubjectKind, Timestamp, WayBackStep,
+    Command, Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, RollbackStep,
+    Severity, Subject, SubjectKind, Timestamp,
 };
 use api::state::State;
 use api::text::few;
@@ -76,10 +76,10 @@ fn final_failure(
         .meta
         .updated_at;
     let is_undone = release
-        .way_back
+        .rollback
         .as_ref()
-        .is_some_and(|back| back.step != WayBackStep::Refused && back.stays.is_empty());
-    // An alert waits for the result of the way back.
+        .is_some_and(|back| back.step != RollbackStep::Refused && back.stays.is_empty());
+    // An alert waits for the result of the rollback.
     let severity = if release.is_returning() {
         Severity::Note
     } else if is_undone {
@@ -89,7 +89,7 @@ fn final_failure(
     };
 
     let mut text = format!("has failed: {}", release.reason.cause());
-    if release.way_back.is_some() {
+    if release.rollback.is_some() {
         text.extend(
             super::aftermath::lines(state, release)
                 .iter()

@@ -204,7 +204,7 @@ fn judge<'a>(
     Some(failed.map_or(Slot::Starting(last), Slot::Failed))
 }
 
-/// Returns true if a release, or its way back, has watched a task and found that it works. Its predecessors may have ended
+/// Returns true if a release, or its rollback, has watched a task and found that it works. Its predecessors may have ended
 /// because their database was being replaced.
 fn has_passed_release(state: &State, service: &Service, task: &Task) -> bool {
     let newest = service

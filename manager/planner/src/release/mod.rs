@@ -1,11 +1,11 @@
 //! The steps of a release that need the leader. Each result becomes an event of [`scheduler::releases::transition`].
 
 pub mod restore_point;
+pub mod rollback;
 pub mod routes;
 pub mod suspects;
 mod switch;
 pub mod watch;
-pub mod way_back;
 
 pub use switch::Switch;
 

@@ -155,7 +155,7 @@ impl File {
             for service in spec.services.values_mut() {
                 pin(&mut service.spec.template.container);
                 // These histories keep their half-done releases, as with `failure_action: pause`. Those of `releases` return.
-                service.may_go_back = false;
+                service.may_roll_back = false;
             }
             spec
         });

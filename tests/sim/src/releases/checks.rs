@@ -5,7 +5,7 @@ use super::history::Flaw;
 use super::order::Goal;
 use super::world::{AllData, World};
 use crate::edits::{Checked, fault};
-use api::model::{Finding, ReleaseResult, ServiceSpec, Severity, WayBackStep};
+use api::model::{Finding, ReleaseResult, RollbackStep, ServiceSpec, Severity};
 use planner::findings::releases::findings as release_findings;
 use planner::findings::services::findings as service_findings;
 use std::collections::BTreeSet;
@@ -114,7 +114,7 @@ pub fn check_result(
         "a good release succeeds",
         text.clone(),
     )?;
-    check_way_back(world)?;
+    check_rollback(world)?;
     if is_rollback && !can_read {
         // The user has asked to leave the only version that can read the data.
         return Ok(());
@@ -151,13 +151,13 @@ pub fn check_result(
 }
 
 /// Checks that each container has the version of the earlier release after a return, unless its service stays for its data.
-fn check_way_back(world: &mut World) -> Checked {
+fn check_rollback(world: &mut World) -> Checked {
     const CHECK: &str = "a stack returns as a whole";
-    let Some(back) = world.newest().and_then(|release| release.way_back.clone()) else {
+    let Some(back) = world.newest().and_then(|release| release.rollback.clone()) else {
         return Ok(());
     };
     ensure(
-        back.step == WayBackStep::Done,
+        back.step == RollbackStep::Done,
         CHECK,
         format!("it ends with {back:?}"),
     )?;

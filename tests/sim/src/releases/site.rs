@@ -7,7 +7,7 @@ use crate::edits::cluster::is_up;
 use api::model::{AnswerKind, Release, SiteAnswer};
 use api::proto::ProbeTaskReply;
 use api::state::Op;
-use planner::release::{watch, way_back};
+use planner::release::{rollback, watch};
 use planner::site::{Measurement, Probe, probes};
 
 /// Pause between two looks at a watched release.
@@ -69,10 +69,10 @@ impl World {
         Some(job.complete(state, result, now))
     }
 
-    /// Follows `jobs::way_back`.
+    /// Follows `jobs::rollback`.
     pub fn switch_back(&mut self, failed: &Release) -> Vec<Op> {
         let cluster = &mut self.cluster;
-        let mut compared = way_back::comparisons(&cluster.state, failed);
+        let mut compared = rollback::comparisons(&cluster.state, failed);
         for comparison in &mut compared {
             if self
                 .containers
@@ -82,7 +82,7 @@ impl World {
                 comparison.unchanged_paths = vec!["/rows".into(), "/uploads".into()];
             }
         }
-        way_back::switch_back(
+        rollback::switch_back(
             &cluster.state,
             &failed.record_name(),
             &compared,

@@ -246,7 +246,7 @@ impl World {
         let (number, result, phase) = (release.number, release.result, release.phase);
         let line = format!(
             "release {number}: {result:?} in {phase:?} {} {:?}",
-            release.reason, release.way_back
+            release.reason, release.rollback
         );
         let is_awaited = result == ReleaseResult::Deploying || release.is_returning();
         if line == *known {

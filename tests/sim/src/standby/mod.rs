@@ -161,7 +161,7 @@ fn service(name: &str, volumes: &[&str], lease_ms: u64) -> StackService {
         },
         addresses: BTreeMap::new(),
         is_built: false,
-        may_go_back: false,
+        may_roll_back: false,
         networks: BTreeMap::new(),
         payloads: Vec::new(),
     }

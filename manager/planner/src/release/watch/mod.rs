@@ -1,4 +1,4 @@
-//! Watches the site of a release after its switch, and again after its way back.
+//! Watches the site of a release after its switch, and again after its rollback.
 //!
 //! A route or a port fails the release if it worked before, and keeps failing for this long:
 //!
@@ -21,7 +21,7 @@ use crate::jobs::agenda::History;
 use crate::jobs::failure::Outcome;
 use crate::jobs::{Due, Next, Rules};
 use crate::site::Measurement;
-use api::model::{FailureCause, Release, ReleaseResult, SiteCheck, Timestamp, WayBackStep};
+use api::model::{FailureCause, Release, ReleaseResult, RollbackStep, SiteCheck, Timestamp};
 use api::proto::RouteRequest;
 use api::state::{Op, State};
 use scheduler::releases::{Event, Fault, current, record};
@@ -43,14 +43,14 @@ const ALERT_PAUSE_MS: u64 = 500;
 pub struct Job {
     /// Name of the release's record.
     record: String,
-    is_way_back: bool,
+    is_rollback: bool,
 }
 
 /// Returns true if a release needs this job, provided that no later one has taken its place.
 #[must_use]
 pub fn is_watched(release: &Release) -> bool {
-    match &release.way_back {
-        Some(back) => back.step == WayBackStep::Switched,
+    match &release.rollback {
+        Some(back) => back.step == RollbackStep::Switched,
         None => release.is_applied() && release.is_open() && release.watch.awaits_site,
     }
 }
@@ -60,7 +60,7 @@ impl Rules for Job {
         let watched = current(state).filter(|release| is_watched(release));
         Due::used_by(watched.map(|release| Self {
             record: release.record_name(),
-            is_way_back: release.way_back.is_some(),
+            is_rollback: release.rollback.is_some(),
         }))
     }
 
@@ -75,7 +75,7 @@ impl Job {
     pub fn release<'a>(&self, state: &'a State) -> Option<&'a Release> {
         let release = state.record::<Release>(&self.record)?.content;
         let is_newest = state.applied_releases(&release.stack).next()?.number == release.number;
-        (is_newest && is_watched(release) && release.way_back.is_some() == self.is_way_back)
+        (is_newest && is_watched(release) && release.rollback.is_some() == self.is_rollback)
             .then_some(release)
     }
 
@@ -207,7 +207,7 @@ impl Watcher {
 
         let is_over =
             self.readiness == Readiness::Settled && !awaits_node && (!is_unwell || is_overdue);
-        if release.way_back.is_some() {
+        if release.rollback.is_some() {
             let problem = services::problem(state, release, now);
             return (is_over || !problem.is_empty()).then_some(Event::Returned { checks, problem });
         }
@@ -237,7 +237,7 @@ fn compared(release: &Release, measured: &Measurement) -> Vec<SiteCheck> {
     for check in &mut checks {
         check.after = measured.answer(check);
     }
-    // The way back may bring other routes back.
+    // The rollback may bring other routes back.
     for own in measured.checks.iter().filter(|own| !own.url.is_empty()) {
         if !checks.iter().any(|check| check.is_at(own)) {
             checks.push(own.clone());

@@ -67,7 +67,7 @@ fn ports_of<'a>(all: &'a [ServicePorts], service: &str) -> Option<&'a ServicePor
 }
 
 pub(super) fn readiness(state: &State, release: &Release, now: Timestamp) -> Readiness {
-    if release.way_back.is_some() {
+    if release.rollback.is_some() {
         return readiness_after_return(state, release, now);
     }
     if verdict::has_settled(state, release, now) {
@@ -111,7 +111,7 @@ fn readiness_after_return(state: &State, release: &Release, now: Timestamp) -> R
     }
 }
 
-/// Returns the progress of each service that should work after the way back.
+/// Returns the progress of each service that should work after the rollback.
 fn returning(
     state: &State,
     release: &Release,
@@ -121,12 +121,12 @@ fn returning(
         let name = &service.spec.name;
         !service.spec.job
             && !release.watch.broken_before.contains(name)
-            && !release.way_back.iter().any(|back| back.leaves_out(name))
+            && !release.rollback.iter().any(|back| back.leaves_out(name))
     });
     services.map(move |service| progress(state, service, now))
 }
 
-/// Returns the reason why a service doesn't work after the way back; empty if all do.
+/// Returns the reason why a service doesn't work after the rollback; empty if all do.
 pub(super) fn problem(state: &State, release: &Release, now: Timestamp) -> Message {
     let troubled =
         returning(state, release, now).find(|progress| progress.stage >= ServiceStage::Troubled);

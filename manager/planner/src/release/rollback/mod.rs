@@ -30,7 +30,7 @@ pub fn switch_back(
         return Vec::new();
     }
     admitted(state, failed, compared, now, ids)
-        .unwrap_or_else(|refusal| record(state, failed, Event::WayBackRefused(refusal.text), now))
+        .unwrap_or_else(|refusal| record(state, failed, Event::RollbackRefused(refusal.text), now))
 }
 
 fn admitted(
@@ -49,7 +49,7 @@ fn admitted(
         &BTreeSet::new(),
     )?;
     let stays = data::staying(state, failed, target, compared)?;
-    let mut ops = deploy::way_back(state, failed, target, stays, now, ids)?;
+    let mut ops = deploy::automatic_rollback(state, failed, target, stays, now, ids)?;
     admit(state, &mut ops, Caller::ADMIN, now)?;
     Ok(ops)
 }
@@ -58,6 +58,6 @@ fn target<'a>(state: &'a State, failed: &Release) -> Result<&'a Release, Refusal
     lookup::release(
         state,
         &failed.stack,
-        failed.way_back.as_ref().map_or(0, |back| back.to),
+        failed.rollback.as_ref().map_or(0, |back| back.to),
     )
 }

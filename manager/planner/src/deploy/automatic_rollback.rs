@@ -12,7 +12,7 @@ use scheduler::releases::{Event, record};
 ///
 /// # Errors
 /// If `target` needs something that is gone, or that another service has now.
-pub fn way_back(
+pub fn automatic_rollback(
     state: &State,
     failed: &Release,
     target: &Release,

@@ -8,7 +8,7 @@ use api::proto::CompareTaskDataRequest;
 use api::state::State;
 use futures_util::future::join_all;
 use planner::jobs::failure::Outcome;
-use planner::release::way_back::{self, Comparison};
+use planner::release::rollback::{self, Comparison};
 use std::time::Duration;
 
 /// Longest wait for a node's comparison. Without it, the files count as changed.
@@ -16,10 +16,10 @@ const COMPARE_BOUND: Duration = Duration::from_secs(10);
 
 /// Makes one attempt. The step stays due if it is too early.
 pub(super) async fn attempt(leader: &Leader, state: &State, failed: &Release) -> Outcome {
-    if way_back::awaits_starts(state, failed, rpc::now()) {
+    if rollback::awaits_starts(state, failed, rpc::now()) {
         return Ok(());
     }
-    let mut compared = way_back::comparisons(state, failed);
+    let mut compared = rollback::comparisons(state, failed);
     let replies = join_all(
         compared
             .iter()
@@ -31,7 +31,7 @@ pub(super) async fn attempt(leader: &Leader, state: &State, failed: &Release) ->
     }
     let record = failed.record_name();
     Ok(leader
-        .commit(|state, now| way_back::switch_back(state, &record, &compared, now, rand::random))
+        .commit(|state, now| rollback::switch_back(state, &record, &compared, now, rand::random))
         .await?)
 }
 

@@ -61,6 +61,7 @@ pub(crate) fn probe_of(page: &HealthPath) -> Probe<'_> {
     Probe {
         path: &page.path,
         host: &page.host,
+        stripped_prefix: "",
         is_https: page.is_https,
         has_tls: page.task_https,
     }
@@ -69,10 +70,10 @@ pub(crate) fn probe_of(page: &HealthPath) -> Probe<'_> {
 /// Requests a health path, and returns the reason if that fails.
 async fn failure(health: &HealthPath, stream: io::Result<TcpStream>) -> Option<String> {
     let probe = probe_of(health);
-    let status = tokio::time::timeout(RESPONSE_TIMEOUT, async { probe.status(stream?).await });
-    let result = match status.await {
-        Ok(Ok(200..400)) => return None,
-        Ok(Ok(status)) => format!("status {status}"),
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, async { probe.send(stream?).await });
+    let result = match response.await {
+        Ok(Ok(response)) if (200..400).contains(&response.status) => return None,
+        Ok(Ok(response)) => format!("status {}", response.status),
         Ok(Err(error)) => format!("no response ({error})"),
         Err(_) => format!("no response within {RESPONSE_TIMEOUT:?}"),
     };

@@ -27,6 +27,8 @@ pub enum AnswerKind {
     Silent,
     /// The connection has ended without an HTTP response.
     Broken,
+    /// The redirects of the page never end. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    RedirectLoop,
 }
 
 impl From<AnswerKind> for SiteAnswer {
@@ -45,13 +47,17 @@ impl SiteAnswer {
         }
     }
 
-    /// Returns true if visitors get an error. A program's own 503 is a maintenance page.
+    /// Returns true if visitors get an error. A program's own 503 is a maintenance page. A probe is a valid request,
+    /// so a 400 means that the program refuses the route, for example its host name.
     #[must_use]
     pub fn fails(self) -> bool {
         match self.kind {
             AnswerKind::Untried | AnswerKind::Listens => false,
-            AnswerKind::Status => self.status >= 500 && self.status != 503,
-            AnswerKind::Closed | AnswerKind::Silent | AnswerKind::Broken => true,
+            AnswerKind::Status => self.status == 400 || (self.status >= 500 && self.status != 503),
+            AnswerKind::Closed
+            | AnswerKind::Silent
+            | AnswerKind::Broken
+            | AnswerKind::RedirectLoop => true,
         }
     }
 
@@ -79,6 +85,7 @@ impl fmt::Display for SiteAnswer {
             AnswerKind::Closed => f.write_str("refused connections"),
             AnswerKind::Silent => f.write_str("gave no response in time"),
             AnswerKind::Broken => f.write_str("closed the connection without a response"),
+            AnswerKind::RedirectLoop => f.write_str("redirected in a loop"),
         }
     }
 }

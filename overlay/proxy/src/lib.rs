@@ -33,13 +33,14 @@ mod stall;
 mod table;
 mod upload;
 
-pub use backend::{Connecting, Connector, Probe, Tcp};
+pub use backend::{Connecting, Connector, Probe, ProbeResponse, Tcp};
 pub use failure::Failure;
 pub use limits::Limits;
 pub use metrics::{
     DURATION_BOUNDS_MS, LATENCY_BUCKETS, LastError, Metrics, RouteMetrics, latency_bucket,
 };
 pub use records::Record;
+pub use rules::redirect_chain::{ProbeStep, RedirectChain, RouteScope};
 pub use rules::streak::Symptom;
 pub use server::{Listener, Proxy};
 pub use table::{

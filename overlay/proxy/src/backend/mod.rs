@@ -10,7 +10,7 @@ mod wire;
 
 pub use connector::{Connecting, Connector, Tcp};
 pub(crate) use pool::{Download, Link, Need, Pool};
-pub use probe::Probe;
+pub use probe::{Probe, ProbeResponse};
 pub(crate) use wire::Wire;
 
 use crate::rules::retry::Loss;

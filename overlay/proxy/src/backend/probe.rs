@@ -3,12 +3,13 @@
 use super::tls;
 use crate::limits::BUFFER_BYTES_MAX;
 use http::Request;
+use http::header::{LOCATION, SET_COOKIE};
 use hyper::client::conn::http1::Builder;
 use hyper_util::rt::TokioIo;
 use std::{error::Error, net::TcpStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-type Status = Result<u16, Box<dyn Error + Send + Sync>>;
+type ProbeResult = Result<ProbeResponse, Box<dyn Error + Send + Sync>>;
 
 /// A GET request in HTTP/1.1, with the headers that the proxy would send.
 #[derive(Debug, Clone, Copy)]
@@ -17,39 +18,53 @@ pub struct Probe<'a> {
     pub path: &'a str,
     /// Host name of the route.
     pub host: &'a str,
+    /// Prefix that the route removes from the paths of requests; may be empty.
+    pub stripped_prefix: &'a str,
     /// Clients use HTTPS.
     pub is_https: bool,
     /// The back end speaks HTTPS.
     pub has_tls: bool,
 }
 
+/// The head of the response to a [`Probe`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProbeResponse {
+    pub status: u16,
+    /// Value of the header `Location`.
+    pub location: Option<String>,
+    /// The response has a header `Set-Cookie`.
+    pub sets_cookie: bool,
+}
+
 impl Probe<'_> {
-    /// Sends the request, and returns the status without reading the body. The caller limits the time.
+    /// Sends the request, and returns the response without reading its body. The caller limits the time.
     ///
     /// # Errors
     /// If the connection fails, or the response is not HTTP.
-    pub async fn status(self, stream: TcpStream) -> Status {
+    pub async fn send(self, stream: TcpStream) -> ProbeResult {
         stream.set_nonblocking(true)?;
         let stream = tokio::net::TcpStream::from_std(stream)?;
-        match self.has_tls {
-            true => {
-                self.send(tls::connect(stream, self.host, false).await?)
-                    .await
-            }
-            false => self.send(stream).await,
+        if self.has_tls {
+            let stream = tls::connect(stream, self.host, false).await?;
+            self.exchange(stream).await
+        } else {
+            self.exchange(stream).await
         }
     }
 
-    async fn send(self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Status {
-        let request = Request::get(self.path)
+    async fn exchange(self, stream: impl AsyncRead + AsyncWrite + Unpin) -> ProbeResult {
+        let mut request = Request::get(self.path)
             .header("host", self.host)
             .header("user-agent", "clusterd-probe")
             .header("accept", "*/*")
             .header(
                 "x-forwarded-proto",
                 if self.is_https { "https" } else { "http" },
-            )
-            .body(String::new())?;
+            );
+        if !self.stripped_prefix.is_empty() {
+            request = request.header("x-forwarded-prefix", self.stripped_prefix);
+        }
+        let request = request.body(String::new())?;
         let (mut sender, connection) = Builder::new()
             .title_case_headers(true)
             .max_buf_size(BUFFER_BYTES_MAX)
@@ -59,8 +74,13 @@ impl Probe<'_> {
         let response = tokio::select! {
             response = &mut response => response,
             _ = connection => response.await,
-        };
-        Ok(response?.status().as_u16())
+        }?;
+        let location = response.headers().get(LOCATION);
+        Ok(ProbeResponse {
+            status: response.status().as_u16(),
+            location: location.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
+            sets_cookie: response.headers().contains_key(SET_COOKIE),
+        })
     }
 }
 
@@ -94,16 +114,19 @@ mod tests {
             let probe = Probe {
                 path: "/up?a",
                 host: "a.test",
+                stripped_prefix: "/app",
                 is_https: true,
                 has_tls: false,
             };
-            assert_eq!(probe.status(stream).await.ok(), status);
+            let response = probe.send(stream).await.ok();
+            assert_eq!(response.map(|response| response.status), status);
             let head = [
                 "GET /up?a HTTP/1.1",
                 "Host: a.test",
                 "User-Agent: clusterd-probe",
                 "Accept: */*",
                 "X-Forwarded-Proto: https",
+                "X-Forwarded-Prefix: /app",
             ];
             assert_eq!(server.join().unwrap().0, head);
         }

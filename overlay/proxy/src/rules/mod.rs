@@ -13,6 +13,7 @@ pub mod path;
 pub mod proxy_protocol;
 pub mod rate;
 pub mod redirect;
+pub mod redirect_chain;
 pub mod retry;
 pub mod router;
 pub mod sticky;

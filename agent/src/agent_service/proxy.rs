@@ -132,6 +132,7 @@ fn request_of(record: Record) -> RouteRequest {
         method: record.method,
         host: record.host,
         path: record.path,
+        query_digest: record.query_digest,
         route: record.route,
         service: record.service,
         task: record.backend,

@@ -2,6 +2,7 @@
 //! requests then move to a second, smaller ring, so that a busy site doesn't displace them within seconds.
 
 use crate::{Failure, lock};
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, net::IpAddr, sync::Mutex};
 
@@ -26,6 +27,8 @@ pub struct Record {
     pub host: String,
     /// Text of the request, with `?` for control characters.
     pub path: String,
+    /// Hash of the query, the same in every process. 0 without a query, and in the records of a proxy before 0.7.0.
+    pub query_digest: u64,
     /// URL of the route; empty without one.
     pub route: String,
     pub service: String,
@@ -85,6 +88,19 @@ impl Records {
     }
 }
 
+/// Returns the hash of a query, which is 0 only for an empty one.
+///
+/// The leader compares the hashes of different nodes and versions, so the function has no key and must not change. It is a
+/// cryptographic hash, because a simpler one could be reversed to a token in the query.
+pub(crate) fn query_digest(query: &str) -> u64 {
+    if query.is_empty() {
+        return 0;
+    }
+    let mut start = [0; 8];
+    start.copy_from_slice(&digest(&SHA256, query.as_bytes()).as_ref()[..8]);
+    u64::from_be_bytes(start).max(1)
+}
+
 /// Replaces a text of a record.
 pub(crate) fn set_text(field: &mut String, text: &str) {
     let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
@@ -121,6 +137,19 @@ mod tests {
         }
         let numbers = Vec::from_iter(records.after(0).iter().map(|r| r.number));
         assert_eq!(numbers, [2, 4, 17, 18, 19, 20, 21, 22, 23, 24]);
+    }
+
+    #[test]
+    fn the_digest_of_a_query_is_the_start_of_its_sha_256() {
+        assert_eq!(query_digest("abc"), 0xba78_16bf_8f01_cfea);
+        assert_eq!(query_digest(""), 0);
+    }
+
+    #[test]
+    fn a_record_of_an_older_proxy_has_no_digest() {
+        let record: Record = serde_json::from_str(r#"{"number":7,"path":"/x"}"#).unwrap();
+        assert_eq!(record.number, 7);
+        assert_eq!(record.query_digest, 0);
     }
 
     #[test]

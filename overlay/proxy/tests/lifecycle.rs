@@ -16,6 +16,21 @@ const GET: &str = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 #[tokio::test]
+async fn a_record_has_only_a_digest_of_the_query() {
+    let server = Server::start([route("http://a.test", &[&echo("web").await])]);
+    let mut digests = Vec::new();
+    for (number, path) in (1..).zip(["/x?secret=1", "/y?secret=1", "/x?secret=2", "/x"]) {
+        server.get(path, "").await;
+        let record = server.record(number).await;
+        assert!(!format!("{record:?}").contains("secret"));
+        digests.push(record.query_digest);
+    }
+    assert_eq!(digests[0], digests[1]);
+    assert_ne!(digests[0], digests[2]);
+    assert_eq!(digests[3], 0);
+}
+
+#[tokio::test]
 async fn pools_records_and_counters_outlast_a_table() {
     let routes = [route("http://a.test/x", &[&echo("web").await])];
     let server = Server::start(routes.clone());

@@ -167,6 +167,8 @@ impl Reader {
 
 fn shown(mut request: RouteRequest, node: &str) -> RouteRequest {
     request.node = node.to_owned();
+    // A client could test guesses of a secret in the query against the digest.
+    request.query_digest = 0;
     let RouteRequest {
         node,
         client,
@@ -185,4 +187,18 @@ fn shown(mut request: RouteRequest, node: &str) -> RouteRequest {
         *text = printable(text);
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_no_digest_of_the_query() {
+        let request = RouteRequest {
+            query_digest: 7,
+            ..RouteRequest::default()
+        };
+        assert_eq!(shown(request, "node-1").query_digest, 0);
+    }
 }

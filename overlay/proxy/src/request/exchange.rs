@@ -1,8 +1,13 @@
 //! The account of one request. Dropping it counts and records the request, however that has ended.
 
 use crate::{
-    Failure, Symptom, active::ActiveRoute, backend::Pool, client::Client, records::set_text,
-    rules::host, upload::Upload,
+    Failure, Symptom,
+    active::ActiveRoute,
+    backend::Pool,
+    client::Client,
+    records::{query_digest, set_text},
+    rules::host,
+    upload::Upload,
 };
 use http::{HeaderValue, Method, Uri, header::HOST, request::Parts};
 use std::{
@@ -124,6 +129,7 @@ impl Drop for Exchange {
             None => shared.counters.unrouted.add(1),
         }
         let time_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let query_digest = self.uri.query().map_or(0, query_digest);
         shared.records.push(|record| {
             record.time_ms = time_ms;
             record.duration_us = (now - self.start).as_micros() as u64;
@@ -131,6 +137,7 @@ impl Drop for Exchange {
             set_text(&mut record.method, self.method.as_str());
             set_text(&mut record.host, host.unwrap_or_default());
             set_text(&mut record.path, self.uri.path());
+            record.query_digest = query_digest;
             set_text(&mut record.route, route.map_or("", |route| &route.url));
             set_text(
                 &mut record.service,

@@ -7,6 +7,7 @@ mod backoff;
 pub mod child;
 #[cfg(target_os = "linux")]
 pub mod disk_space;
+pub mod htpasswd;
 pub mod kernel;
 pub mod task;
 

@@ -3,10 +3,7 @@
 //! A right password is hashed once and then recognised. One hash is computed at a time, addresses take turns, and a pause
 //! of the same length follows each wrong password. So wrong passwords cost at most half of one core.
 
-use crate::{
-    Failure, lock,
-    rules::htpasswd::{self, Hash},
-};
+use crate::{Failure, lock, rules::htpasswd};
 use http::HeaderValue;
 use ring::hmac;
 use std::{
@@ -16,6 +13,7 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
+use support::htpasswd::Hash;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, oneshot};
 
 /// Time in which an address regains one guess.
@@ -40,7 +38,7 @@ struct User {
 
 impl Users {
     pub fn parse(file: &str) -> Result<Self, String> {
-        let entries = htpasswd::parse(file)?;
+        let entries = support::htpasswd::parse(file)?;
         let decoy = entries[0].1.clone();
         let mut by_name = HashMap::new();
         for (name, hash) in entries {
@@ -166,7 +164,7 @@ impl Passwords {
         // The thread holds the lock, so a client that leaves doesn't free it early.
         tokio::task::spawn_blocking(move || {
             let start = Instant::now();
-            let is_right = hash.verify(&password);
+            let is_right = htpasswd::verify(&hash, &password);
             let _ = sender.send(is_right);
             if !is_right {
                 std::thread::sleep(start.elapsed());

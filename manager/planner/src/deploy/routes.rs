@@ -194,15 +194,8 @@ fn check_secrets(state: &State, route: &Route) -> Result<(), String> {
             secret.key()
         )
     })?;
-    let with_users = proxy::Route {
-        host: route.host.clone(),
-        htpasswd: Some(proxy::Secret(text.into())),
-        ..proxy::Route::default()
-    };
-    with_users.check().map_err(|problem| match problem {
-        proxy::Problem::Route { reason, .. } => format!("{}: {reason}", secret.key()),
-        other => other.to_string(),
-    })
+    support::htpasswd::parse(text).map_err(|reason| format!("{}: {reason}", secret.key()))?;
+    Ok(())
 }
 
 /// Returns the steps that are left to the user before these routes answer with a trusted certificate.

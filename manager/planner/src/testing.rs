@@ -8,8 +8,28 @@ use api::model::{
     TaskTemplate, Timestamp,
 };
 use api::state::{Event, Op, State, Transaction};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Instant;
+
+/// Returns an id that the test has not used yet. Each run of a test gets the same ids, in no ascending order.
+pub fn new_id() -> u128 {
+    /// Odd, so that no two counts give the same id.
+    const FACTOR: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+    thread_local!(static COUNT: Cell<u128> = const { Cell::new(0) });
+    COUNT.set(COUNT.get() + 1);
+    COUNT.get().wrapping_mul(FACTOR)
+}
+
+/// Returns an instant from which a test counts its time.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "only the clock can create an Instant"
+)]
+pub fn any_instant() -> Instant {
+    Instant::now()
+}
 
 pub fn node(id: u128, hostname: &str) -> Node {
     Node {
@@ -190,8 +210,7 @@ pub fn deploy(state: &mut State, stack: &api::model::StackSpec, commit: &str) {
         commit: commit.into(),
         ..planner::deploy::Author::default()
     };
-    let (ops, _) =
-        planner::deploy::plan(state, stack, &author, Timestamp(5), rand::random).unwrap();
+    let (ops, _) = planner::deploy::plan(state, stack, &author, Timestamp(5), new_id).unwrap();
     apply(state, ops);
 }
 

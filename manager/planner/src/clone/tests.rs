@@ -36,7 +36,7 @@ fn clone(state: &mut State, name: &str, without: &[&str]) -> Result<(), String> 
         ..Default::default()
     };
     let begun = request::draft(state, &request, NOW)
-        .and_then(|(draft, _)| draft.begin(state, &[], String::new(), NOW, rand::random));
+        .and_then(|(draft, _)| draft.begin(state, &[], String::new(), NOW, crate::testing::new_id));
     apply(state, begun.map_err(|refusal| refusal.text.to_string())?.0);
     apply(state, job::advance(state, name, NOW));
     Ok(())
@@ -49,7 +49,7 @@ fn refusal(state: &State, stack: &str, file: &str) -> String {
         &testing::stack(stack, file),
         &Default::default(),
         NOW,
-        rand::random,
+        crate::testing::new_id,
     )
     .unwrap();
     judge(state, &ops, NOW).unwrap_err().text.to_string()
@@ -102,7 +102,14 @@ fn the_file_of_the_source_changes_nothing_in_a_copy() {
     let mut state = with_shop();
     clone(&mut state, "shop_test", &["proxy"]).unwrap();
     let (file, _) = admit(&state, testing::stack("shop_test", SHOP)).unwrap();
-    let (_, reply) = deploy::plan(&state, &file, &Default::default(), NOW, rand::random).unwrap();
+    let (_, reply) = deploy::plan(
+        &state,
+        &file,
+        &Default::default(),
+        NOW,
+        crate::testing::new_id,
+    )
+    .unwrap();
     assert_eq!(
         [reply.created, reply.updated, reply.removed].concat(),
         [""; 0]

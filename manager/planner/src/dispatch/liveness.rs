@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_silent_node_is_dead_exactly_after_the_limit() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut liveness = Liveness::new(start);
         liveness.heard(NODE, start);
         run(&mut liveness, start, 0, 3_000);
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_gives_each_node_twice_the_limit() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut liveness = Liveness::new(start);
         run(&mut liveness, start, 0, 6_000);
         assert!(!liveness.is_dead(NODE, BOUND, start + 2 * BOUND));
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_manager_whose_raft_is_silent_too_is_dead_after_one_limit() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let at = |ms| start + Duration::from_millis(ms);
         let (lost, healthy) = (BTreeSet::from([NODE]), BTreeSet::new());
         let mut liveness = Liveness::new(start);
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_stall_of_the_manager_does_not_count_as_silence() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut liveness = Liveness::new(start);
         run(&mut liveness, start, 0, 1_000);
         liveness.heard(NODE, start + Duration::from_secs(1));
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn silence_while_the_leader_had_no_majority_does_not_count() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let at = |ms| start + Duration::from_millis(ms);
         let mut liveness = Liveness::new(start);
         run(&mut liveness, start, 0, 1_000);

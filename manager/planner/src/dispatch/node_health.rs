@@ -169,7 +169,7 @@ mod tests {
             Op::CreateService(Box::new(service)),
         ]);
         running(&mut state, 1, 1, 1, 1);
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut liveness = Liveness::new(start);
         liveness.heard(NODE, start);
         World {

@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn a_clock_is_reported_only_if_it_stays_wrong() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let second = Duration::from_secs(1);
         for off in [-3_600_000, 3_600_000, i64::MAX, i64::MIN] {
             let mut skew = Skew::default();
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_clock_near_the_limit_is_reported_once() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut skew = Skew::default();
         let told: Vec<bool> = (0..60)
             .map(|n| {
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_single_late_heartbeat_reports_no_clock() {
-        let start = Instant::now();
+        let start = crate::testing::any_instant();
         let mut skew = Skew::default();
         // The manager was stalled for 20 seconds and then reads the queued heartbeats.
         for late in (0..20_000).rev().step_by(1_000) {

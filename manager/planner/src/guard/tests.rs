@@ -55,7 +55,7 @@ impl Cluster {
         for _ in 0..20 {
             self.now = self.now.plus_ms(3_000);
             for transaction in
-                scheduler::schedule(&self.state, self.now, &mut rand::random).transactions
+                scheduler::schedule(&self.state, self.now, &mut crate::testing::new_id).transactions
             {
                 self.commit(transaction.ops);
             }
@@ -94,7 +94,7 @@ impl Cluster {
             file,
             &Author::default(),
             self.now,
-            rand::random,
+            crate::testing::new_id,
         );
         self.change(planned.unwrap().0)
     }
@@ -109,7 +109,7 @@ impl Cluster {
             &request,
             &Author::default(),
             self.now,
-            rand::random,
+            crate::testing::new_id,
         );
         self.change(planned.unwrap().0)
     }
@@ -279,7 +279,7 @@ fn all_services_of_a_standby_are_exclusive_also_after_a_rollback() {
         &file("blog_db", "shop_db", None),
         &Author::default(),
         cluster.now,
-        rand::random,
+        crate::testing::new_id,
     );
     assert_eq!(again.unwrap().1.unchanged, ["service blog_db"]);
 }
@@ -677,7 +677,7 @@ fn each_way_to_admit_more_clients_stops_a_commit() {
             &exposed(service, new),
             &Author::default(),
             now,
-            rand::random,
+            crate::testing::new_id,
         )
         .unwrap();
         let switch = crate::deploy::postponed(state, &ops, now).unwrap();
@@ -831,11 +831,12 @@ fn a_slot_waits_for_a_node_that_is_removed_before_the_next_pass() {
             &file,
             &Author::default(),
             cluster.now,
-            rand::random,
+            crate::testing::new_id,
         );
         cluster.commit(planned.unwrap().0);
         for transaction in
-            scheduler::schedule(&cluster.state, cluster.now, &mut rand::random).transactions
+            scheduler::schedule(&cluster.state, cluster.now, &mut crate::testing::new_id)
+                .transactions
         {
             cluster.commit(transaction.ops);
         }
@@ -925,7 +926,7 @@ fn a_deploy_has_no_note_about_a_volume_that_its_image_has_given_up() {
             &with(path),
             &Author::default(),
             cluster.now,
-            rand::random,
+            crate::testing::new_id,
         );
         let notes = planned.unwrap().1.notes.concat();
         assert_eq!(notes.contains("writes to /old"), path == "/old", "{notes}");

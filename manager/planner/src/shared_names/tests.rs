@@ -9,7 +9,7 @@ const HOST_PORT: &str = "ports: [{target: 80, published: 9000, mode: host}]";
 fn judged(state: &State, stack: &StackSpec) -> Result<Vec<Message>, Refusal> {
     judge(
         state,
-        &plan(state, stack, &Author::default(), AT, rand::random)?.0,
+        &plan(state, stack, &Author::default(), AT, crate::testing::new_id)?.0,
         AT,
     )
 }
@@ -135,7 +135,14 @@ fn an_existing_conflict_blocks_nothing_and_does_not_return_with_a_rollback() {
             to: Some(1),
             ..Rollback::default()
         };
-        let (ops, _) = rollback(&state, &request, &Author::default(), AT, rand::random).unwrap();
+        let (ops, _) = rollback(
+            &state,
+            &request,
+            &Author::default(),
+            AT,
+            crate::testing::new_id,
+        )
+        .unwrap();
         judge(&state, &ops, AT).unwrap_err();
     }
 }

@@ -71,7 +71,8 @@ fn only_a_users_deploy_starts_stopped_services_and_says_so_each_time() {
         ..Rollback::default()
     };
     let author = deploy::Author::default();
-    let (mut ops, _) = deploy::rollback(&state, &request, &author, NOW, rand::random).unwrap();
+    let (mut ops, _) =
+        deploy::rollback(&state, &request, &author, NOW, crate::testing::new_id).unwrap();
     let remarks = admit(&state, &mut ops, Caller::ADMIN, NOW).unwrap();
     assert!(
         remarks
@@ -82,7 +83,8 @@ fn only_a_users_deploy_starts_stopped_services_and_says_so_each_time() {
     apply(&mut state, ops);
     assert_eq!(stopped(&state), 4);
 
-    let (ops, reply) = deploy::plan(&state, &file(1), &author, NOW, rand::random).unwrap();
+    let (ops, reply) =
+        deploy::plan(&state, &file(1), &author, NOW, crate::testing::new_id).unwrap();
     apply(&mut state, ops);
     assert_eq!(stopped(&state), 0);
     let remark = reply

@@ -39,7 +39,13 @@ fn file(stack: &str, services: &[&str], rest: &str) -> StackSpec {
 }
 
 fn deploy_file(state: &mut State, spec: &StackSpec) -> Result<DeployStackReply, String> {
-    let planned = plan(state, spec, &Default::default(), Timestamp(5), rand::random);
+    let planned = plan(
+        state,
+        spec,
+        &Default::default(),
+        Timestamp(5),
+        crate::testing::new_id,
+    );
     let (ops, reply) = planned.map_err(|refusal| refusal.text.to_string())?;
     if !ops.is_empty() {
         apply(state, ops);
@@ -207,7 +213,7 @@ fn a_changed_secret_updates_the_route_and_no_task() {
     deploy_file(&mut state, &with(&format!("ann:{HASH}"))).unwrap();
     let template = state.service_by_name("s_web").unwrap().template_revision;
     let changed = with(&format!("bob:{HASH}"));
-    let planned = dry_run(&state, &changed, true, Timestamp(5), rand::random)
+    let planned = dry_run(&state, &changed, true, Timestamp(5), crate::testing::new_id)
         .unwrap()
         .1;
     let web = planned
@@ -272,7 +278,7 @@ fn a_service_without_a_network_gets_one() {
             ..StackService::default()
         };
         service.spec.routes = vec![syntax::short(&format!("http://{name} -> 1")).unwrap()];
-        let ops = single(&state, &service, None, Timestamp(5), rand::random).unwrap();
+        let ops = single(&state, &service, None, Timestamp(5), crate::testing::new_id).unwrap();
         apply(&mut state, ops);
         let template = &state.service_by_name(name).unwrap().spec.template;
         assert_eq!(state.route_network(template).unwrap().spec.name, "routes");
@@ -339,7 +345,14 @@ fn a_guard_that_is_added_by_hand_during_a_release_outlasts_it() {
     let mut service = file("s", &changed, "").services.pop_first().unwrap().1;
     service.spec.routes[0].allow = vec!["10.0.0.0/8".into()];
     let revision = state.service_by_name("s_web").unwrap().meta.revision;
-    let ops = single(&state, &service, Some(revision), Timestamp(6), rand::random).unwrap();
+    let ops = single(
+        &state,
+        &service,
+        Some(revision),
+        Timestamp(6),
+        crate::testing::new_id,
+    )
+    .unwrap();
     apply(&mut state, ops);
     let route = &state.rollback_target("s").unwrap().services[0].routes[0];
     assert_eq!(

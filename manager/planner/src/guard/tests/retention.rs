@@ -40,7 +40,7 @@ fn refused_effects(cluster: &Cluster, policy: BackupPolicy) -> String {
         &shop(policy),
         &Author::default(),
         cluster.now,
-        rand::random,
+        crate::testing::new_id,
     );
     let verdict = judge(&cluster.state, &mut planned.unwrap().0, cluster.now).unwrap();
     let refused = verdict

@@ -330,7 +330,7 @@ fn a_rollback_to_a_commit_needs_its_permissions() {
                 &request,
                 &Author::default(),
                 Timestamp(5),
-                rand::random,
+                crate::testing::new_id,
             )
             .unwrap();
             apply(&mut state, ops);

@@ -25,19 +25,31 @@ pub fn findings(state: &State) -> Vec<Finding> {
 
 /// Returns the first problem of a service. A machine often gets a new name and address at once, so the text has both.
 fn of_service(state: &State, service: &Service, formers: &[Former<'_>]) -> Option<Finding> {
-    let mut finding = of_running_tasks(state, service)
-        .or_else(|| formers.iter().find_map(|former| former.of_service(service)))?;
+    if let Some(finding) = of_running_tasks(state, service) {
+        return Some(with_addresses(finding, service, formers));
+    }
+    for (position, former) in formers.iter().enumerate() {
+        if let Some(finding) = former.of_service(service) {
+            // The finding names all settings with this address, and the service depends on none of the earlier ones.
+            return Some(with_addresses(finding, service, &formers[position + 1..]));
+        }
+    }
+    None
+}
+
+/// Adds to a finding the settings of a service that contain one of these former addresses.
+fn with_addresses(mut finding: Finding, service: &Service, formers: &[Former<'_>]) -> Finding {
     for former in formers {
-        let title = former.title();
         let settings = former.settings_with_address(&service.spec);
-        if !settings.is_empty() && !finding.cause.contains(&title) {
+        if !settings.is_empty() {
+            let title = former.title();
             let settings = few(settings.iter().map(String::as_str));
             finding
                 .cause
                 .push_str(&inert(&format!(". It also depends on {title}: {settings}")));
         }
     }
-    Some(finding)
+    finding
 }
 
 /// A host name or an address that a node has had.

@@ -6,15 +6,16 @@ use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use super::{dump, invalid};
 use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, InstantError, Options, Source};
-use api::advice;
 use api::convert;
 use api::model::{
-    BackupOptions, Command, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot,
+    BackupOptions, Command, DataCopy, Message, Timestamp, data_title, is_folder, rank,
+    short_snapshot,
 };
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
+use api::{advice, message};
 use repository::archive::{Base, Pin};
 use repository::{Backup, Folder, Forget, Keep, List, Remedy, Snapshot};
-use rpc::messages::refusal;
+use rpc::messages::{of_status, refusal};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tonic::Status;
@@ -78,9 +79,7 @@ pub(super) async fn run(
         let folded = archives
             .after_backup(&link, &request.cluster, &part.name)
             .await;
-        saved
-            .warnings
-            .extend(folded.err().map(|status| status.message().to_owned()));
+        saved.add_remarks(folded.err().as_ref().map(of_status));
     }
     if !request.spares_earlier
         && let Some(forget) = retention(&request, &earlier, Some(&snapshot))
@@ -88,11 +87,10 @@ pub(super) async fn run(
         match link.run(forget, reporter).await {
             Ok(forgotten) => {
                 let held = forgotten.held.iter();
-                (saved.warnings).extend(held.map(|(path, id)| shrunk(path, id, &link.name)));
+                saved.add_remarks(held.map(|(path, id)| shrunk(path, id, &link.name)));
             }
             Err(status) => {
-                let warning = format!("can't remove the old snapshots: {}", status.message());
-                saved.warnings.push(warning);
+                saved.add_remark(of_status(&status).after("can't remove the old snapshots: "));
             }
         }
     }
@@ -105,13 +103,13 @@ pub(super) async fn run(
 }
 
 fn is_full(failure: &Status, link: &Link) -> bool {
-    rpc::messages::of_status(failure).advice() == Remedy::FreeSpace.cure(&link.name)
+    of_status(failure).advice() == Remedy::FreeSpace.cure(&link.name)
 }
 
 /// Adapts the cure for a full repository to a series. Only scheduled backups follow `keep`, and the last one stays.
 fn with_cure(status: Status, link: &Link, earlier: &[Snapshot]) -> Status {
     let oldest = earlier.iter().min_by_key(|it| (it.place(), it.time));
-    let problem = rpc::messages::of_status(&status);
+    let problem = of_status(&status);
     if !is_full(&status, link) {
         return status;
     }
@@ -149,26 +147,26 @@ async fn save_dump(
         let files = node.volumes.mountpoint(&part.name);
         rpc::blocking(|| node.volumes.mark_files(&part.name, &files));
     }
-    (saved.warnings).extend(
+    saved.add_remarks(
         uploaded
             .warnings
             .iter()
-            .map(|it| it.explained(&link.name).to_string()),
+            .map(|warning| warning.explained(&link.name)),
     );
     Ok(uploaded.snapshot)
 }
 
 /// Returns the warning about a snapshot that stays because the later ones have much less data.
-fn shrunk(path: &str, id: &str, repository: &str) -> String {
+fn shrunk(path: &str, id: &str, repository: &str) -> Message {
     let (name, id) = (snapshots::name_of(path).unwrap_or(path), short_snapshot(id));
     let get = match path == snapshots::dump_path(name) {
         true => Command::volume_dump(None, id, name),
         false => Command::volume_restore_snapshot(None, id, name),
     };
-    format!(
-        "{} lost more than half of its data after snapshot {id}, which therefore stays; get it with {get}, or remove it with {}",
-        data_title(name),
-        Command::repository_prune_snapshot(id, repository)
+    message!(
+        "{} lost more than half of its data after snapshot {id}, which therefore stays", data_title(name);
+        "get it with {command}," => get;
+        "or remove it with {command}" => repository_prune_snapshot(id, repository)
     )
 }
 
@@ -298,12 +296,12 @@ async fn save(
         error = instant.ended(&title) => return Err(explain(error)),
     };
     (saved.copy_ms, saved.save_ms) = (millis(instant.copy), millis(start.elapsed()));
-    saved.warnings.extend(instant.after_error.clone());
-    (saved.warnings).extend(
+    saved.add_remarks(instant.after_error.clone());
+    saved.add_remarks(
         uploaded
             .warnings
             .iter()
-            .map(|it| it.explained(&link.name).to_string()),
+            .map(|warning| warning.explained(&link.name)),
     );
     let mut snapshot = uploaded.snapshot;
     if let Some(in_place) = &instant.in_place {

@@ -115,6 +115,7 @@ remarks! {
 
     RemoveNodeReply: notes, notes_marks;
     RestoreStatus: notes, notes_marks;
+    SavedSnapshot: warnings, warnings_marks;
 }
 
 fn cost_number(cost: Cost) -> i32 {

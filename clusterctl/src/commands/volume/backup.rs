@@ -69,8 +69,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let saved = reports::follow(stream, "the backup").await?.saved;
     let saved = saved.context("clusterd sent no result")?;
     saved.notes.iter().for_each(output::note);
-    for warning in &saved.warnings {
-        screen::remark(api::earlier::read(warning).into_warning());
+    for warning in saved.remarks() {
+        screen::remark(warning.into_warning());
     }
     let mut row = Row::from(saved.snapshot.unwrap_or_default());
     row.repository = saved.repository;

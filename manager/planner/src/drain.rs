@@ -1,9 +1,10 @@
 //! Predicts the effects of draining a node.
 
 use crate::volumes::moves::left_behind;
-use api::model::{Availability, CopyState, Node, is_folder};
+use api::model::{Availability, CopyState, Message, Node, is_folder};
 use api::proto::DrainPlan;
 use api::state::{Op, State};
+use api::wire::Marked;
 use scheduler::volumes::observe;
 
 /// Returns the transaction that drains a node.
@@ -20,28 +21,34 @@ pub fn ops(node: &Node) -> Vec<Op> {
 /// Returns the tasks that would stop or wait, and the volumes that can move first.
 pub fn plan(state: &State, node: &Node) -> DrainPlan {
     let observed = observe(state);
+    let waits: Vec<Message> = scheduler::kept_by_drain(state, node)
+        .into_iter()
+        .map(without_marks)
+        .collect();
     let mut plan = DrainPlan {
-        waits: scheduler::kept_by_drain(state, node),
+        waits: waits.wire_text(),
+        waits_marks: waits.wire_marks(),
         others: node.description.bin.clone(),
         ..DrainPlan::default()
     };
+    let mut stops = Vec::new();
     for stopped in scheduler::stopped_by_drain(state, node) {
-        let line = format!("{} will stop: {}", stopped.task, stopped.reason);
+        let line = without_marks(format!("{} will stop: {}", stopped.task, stopped.reason));
         if stopped.has_folder {
-            plan.immovable.push(line.clone());
+            plan.immovable.push(line.to_string());
         }
-        plan.stops.push(line);
+        stops.push(line);
     }
     let staying = state
         .tasks_of_node(node.id)
         .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
-    let staying = staying.map(|task| left_behind(task));
-    for line in staying
-        .chain(crate::volumes::notes::repositories_on(state, node.id).map(|note| note.to_string()))
-    {
-        plan.immovable.push(line.clone());
-        plan.stops.push(line);
+    let staying = staying.map(|task| Message::from(left_behind(task)));
+    for line in staying.chain(crate::volumes::notes::repositories_on(state, node.id)) {
+        plan.immovable.push(line.to_string());
+        stops.push(line);
     }
+    plan.stops = stops.wire_text();
+    plan.stops_marks = stops.wire_marks();
     for volume in observed
         .volumes
         .values()
@@ -68,4 +75,9 @@ pub fn plan(state: &State, node: &Node) -> DrainPlan {
         }
     }
     plan
+}
+
+/// Returns a text of the scheduler as a message that is sent without marks, so that clients read its fixes from the text.
+fn without_marks(text: String) -> Message {
+    Message::received(text, None)
 }

@@ -7,8 +7,9 @@ use crate::exit::{self, Interrupted};
 use crate::{output, screen};
 use anyhow::{Result, bail};
 use api::message;
-use api::model::Availability;
+use api::model::{Availability, Message};
 use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePlace};
+use api::wire::Marked;
 use std::collections::BTreeSet;
 
 /// Move a node's tasks to other nodes, and give it no new ones
@@ -95,8 +96,10 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
 /// Names the tasks that a drain will stop. Prints nothing if the leader can't say: an earlier release, for example.
 pub async fn announce(client: &Client, node: &str) {
     let plan = plan(client, node).await.unwrap_or_default();
-    for line in plan.waits.iter().chain(&plan.stops) {
-        screen::remark(api::earlier::read(line).into_warning());
+    let waits = Vec::<Message>::from_wire(plan.waits, plan.waits_marks);
+    let stops = Vec::<Message>::from_wire(plan.stops, plan.stops_marks);
+    for line in waits.into_iter().chain(stops) {
+        screen::remark(line.into_warning());
     }
 }
 

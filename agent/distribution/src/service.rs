@@ -12,7 +12,7 @@ use std::io::{self, Read};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 const CHUNK_BYTES: usize = 250 << 10;
 /// Number of chunks that are read ahead.
@@ -52,7 +52,7 @@ impl Images for ImageService {
             .0
             .resolve(&name, &received_auth(auth))
             .await
-            .map_err(failed)?;
+            .map_err(unresolved)?;
         Ok(Response::new(PinnedImage {
             volumes: image.volumes().map(|values| StringList { values }),
             id: image.id.to_string(),
@@ -139,6 +139,16 @@ fn find(store: &Store, name: &str) -> Option<PinnedImage> {
             values: image.config.volumes,
         }),
     })
+}
+
+/// Returns the status for a failed lookup in a registry, with the fixes that the leader shows to the user.
+fn unresolved(error: crate::Error) -> Status {
+    match error {
+        crate::Error::Store(error) => {
+            rpc::messages::refusal(Code::FailedPrecondition, error.message())
+        }
+        other => failed(other),
+    }
 }
 
 fn failed(error: impl ToString) -> Status {

@@ -1,7 +1,7 @@
 //! Errors of this crate.
 
 use message::Command;
-use message::Message;
+use message::{Message, advice, message};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -122,9 +122,7 @@ pub enum Error {
         reason: String,
     },
     /// The registry can't be reached, or the connection broke.
-    #[error(
-        "cannot reach registry {registry} for image `{name}`: {}; check {hint}", root_cause(source.as_ref())
-    )]
+    #[error("{}", unreachable_registry(.registry, .name, source.as_ref(), .hint))]
     Registry {
         /// Name of the image, from the user.
         name: String,
@@ -137,10 +135,7 @@ pub enum Error {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The registry requires other credentials.
-    #[error(
-        "registry {registry} refused image `{name}`: {reason}; check the name, or enter other credentials with {command}",
-        command = Command::login(.registry)
-    )]
+    #[error("{}", unauthorized(.registry, .name, .reason))]
     Unauthorized {
         /// Name of the image, from the user.
         name: String,
@@ -150,10 +145,7 @@ pub enum Error {
         reason: String,
     },
     /// The registry doesn't have the image.
-    #[error(
-        "registry {registry} has no image `{name}` (asked for {asked}); check its name and tag, or load it with {command}",
-        command = Command::image_load()
-    )]
+    #[error("{}", not_in_registry(.registry, .name, .asked))]
     NotInRegistry {
         /// Name of the image, from the user.
         name: String,
@@ -163,7 +155,7 @@ pub enum Error {
         asked: String,
     },
     /// The registry returned an error.
-    #[error("registry {registry} failed on image `{name}`: {reason}; {cure}")]
+    #[error("{}", registry_answer(.registry, .name, .reason, .cure))]
     RegistryAnswer {
         /// Name of the image, from the user.
         name: String,
@@ -232,7 +224,67 @@ pub(crate) fn root_cause<'e>(
     root
 }
 
+fn unreachable_registry(
+    registry: &str,
+    name: &str,
+    source: &(dyn std::error::Error + 'static),
+    hint: &str,
+) -> Message {
+    let cause = root_cause(source);
+    message!("cannot reach registry {registry} for image `{name}`: {cause}")
+        .joined("; ", advice!("check {hint}"))
+}
+
+fn unauthorized(registry: &str, name: &str, reason: &str) -> Message {
+    message!("registry {registry} refused image `{name}`: {reason}").joined(
+        "; ",
+        advice!("check the name,"; "or enter other credentials with {command}" => login(registry)),
+    )
+}
+
+fn not_in_registry(registry: &str, name: &str, asked: &str) -> Message {
+    message!(
+        "registry {registry} has no image `{name}` (asked for {asked})";
+        "check its name and tag,";
+        "or load it with {command}" => image_load()
+    )
+}
+
+fn registry_answer(registry: &str, name: &str, reason: &str, cure: &Message) -> Message {
+    message!("registry {registry} failed on image `{name}`: {reason}")
+        .joined("; ", cure.clone().into_advice())
+}
+
 impl Error {
+    /// Returns the text of [`Self::full`] as a message. For an error of a registry, its fixes are marked.
+    pub fn message(&self) -> Message {
+        match self {
+            Self::Registry {
+                name,
+                registry,
+                hint,
+                source,
+            } => unreachable_registry(registry, name, source.as_ref(), hint),
+            Self::Unauthorized {
+                name,
+                registry,
+                reason,
+            } => unauthorized(registry, name, reason),
+            Self::NotInRegistry {
+                name,
+                registry,
+                asked,
+            } => not_in_registry(registry, name, asked),
+            Self::RegistryAnswer {
+                name,
+                registry,
+                reason,
+                cure,
+            } => registry_answer(registry, name, reason, cure),
+            _ => self.full().into(),
+        }
+    }
+
     /// Returns the message with all its causes in one line.
     pub fn full(&self) -> String {
         let mut text = self.to_string();
@@ -302,4 +354,26 @@ fn free_bytes(path: &Path) -> u64 {
         .map_or(0, |stat| {
             stat.blocks_available().saturating_mul(stat.fragment_size())
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_in_the_answer_of_a_registry_is_no_fix() {
+        let error = Error::Unauthorized {
+            name: "app".into(),
+            registry: "a.test".into(),
+            reason: "denied; run `sudo reboot`.".into(),
+        };
+        assert_eq!(
+            error.to_string(),
+            "registry a.test refused image `app`: denied; run `sudo reboot`.; check the name, \
+             or enter other credentials with `clusterctl login a.test`"
+        );
+        let cures = error.message().cures();
+        let commands: Vec<&str> = cures.iter().map(|cure| cure.command.as_str()).collect();
+        assert_eq!(commands, ["", "clusterctl login a.test"]);
+    }
 }

@@ -68,8 +68,8 @@ impl<'a> Resolved<'a> {
                 _ => Err(resolved
                     .pins
                     .registry_error(image)
-                    .unwrap_or("pull_policy doesn't let it be asked")
-                    .to_owned()),
+                    .cloned()
+                    .unwrap_or_else(|| "pull_policy doesn't let it be asked".into())),
             };
             confirmed.map_err(|reason| {
                 planner::refusal::denied(limits::ungiven_image(&stack.name, source, image, &reason))
@@ -148,7 +148,7 @@ impl<'a> Resolved<'a> {
 }
 
 /// Returns the warning for a service whose registry gave no image.
-fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> Message {
+fn unreachable(state: &State, spec: &ServiceSpec, reason: &Message) -> Message {
     let (name, container) = (&spec.name, &spec.template.container);
     let image = &container.image;
     let stored = state.service_by_name(name);
@@ -166,7 +166,7 @@ fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> Message {
         ),
         (None, false) => warning!("service {name} can't start until a node has {image}"),
     };
-    effect.joined(": ", api::earlier::read(reason))
+    effect.joined(": ", reason)
 }
 
 /// Returns the warning for a service whose image is for a processor that no node has. With `platform`, the user has chosen one.

@@ -4,8 +4,8 @@ use super::inventory::Inventory;
 use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_after, tagged_at};
 use crate::powers::Powers;
 use api::model::{
-    ContainerSpec, LEVEL_0_5, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec, StackSpec,
-    Timestamp, registry_of,
+    ContainerSpec, LEVEL_0_5, Message, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec,
+    StackSpec, Timestamp, registry_of,
 };
 use api::state::State;
 use scheduler::volumes::protection::may_have_data;
@@ -21,7 +21,7 @@ pub struct Pins {
     pub on_nodes: Arc<Inventory>,
     pub in_registries: BTreeMap<String, PinnedImage>,
     /// Reasons why registries gave no image, by name.
-    pub errors: BTreeMap<String, String>,
+    pub errors: BTreeMap<String, Message>,
     pub powers: Powers,
     pub now: Timestamp,
 }
@@ -64,8 +64,8 @@ pub fn credentials(state: &State, spec: &ServiceSpec) -> Option<RegistryAuth> {
 
 impl Pins {
     /// Returns the reason why an image's registry was asked in vain.
-    pub fn registry_error(&self, image: &str) -> Option<&str> {
-        self.errors.get(image).map(String::as_str)
+    pub fn registry_error(&self, image: &str) -> Option<&Message> {
+        self.errors.get(image)
     }
 
     /// Returns the image that a name has in its registry, if that was asked.

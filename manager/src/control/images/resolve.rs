@@ -3,7 +3,8 @@
 use super::shared_call::SharedCall;
 use super::survey;
 use crate::control::Control;
-use api::model::{PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec};
+use api::message;
+use api::model::{Message, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec};
 use api::proto::ResolveImageRequest;
 use api::state::State;
 use futures_util::future::join_all;
@@ -27,7 +28,7 @@ const SURVEY_REUSE_MS: u32 = 200;
 const LOOKUPS_MAX: usize = 16;
 
 type Question = (String, Option<RegistryAuth>);
-pub type RegistryAnswers = SharedCall<Question, Option<Result<PinnedImage, String>>>;
+pub type RegistryAnswers = SharedCall<Question, Option<Result<PinnedImage, Message>>>;
 
 /// Returns the meanings of the services' tags on the nodes. `None` if no tag is to be looked up.
 pub(super) async fn on_nodes(
@@ -139,7 +140,7 @@ pub(super) async fn with_registries(
 }
 
 /// Returns the reason why a service's registry doesn't give it its image.
-pub async fn confirm(control: &Control, spec: &ServiceSpec) -> Result<(), String> {
+pub async fn confirm(control: &Control, spec: &ServiceSpec) -> Result<(), Message> {
     let question = (
         spec.template.container.image.clone(),
         spec.registry_auth.clone(),
@@ -155,7 +156,7 @@ async fn ask_registry(
     control: &Control,
     (name, auth): &Question,
     deadline: Instant,
-) -> Option<Result<PinnedImage, String>> {
+) -> Option<Result<PinnedImage, Message>> {
     let local = &control.local;
     let me = local
         .handle
@@ -167,12 +168,12 @@ async fn ask_registry(
     };
     let reason = match timeout_at(deadline, survey::client(local, &me).resolve(request)).await {
         Ok(Ok(image)) => return image.into_inner().try_into().ok().map(Ok),
-        Ok(Err(status)) => status.message().to_owned(),
-        Err(_) => format!("no answer within {} s", REGISTRY_BOUND.as_secs()),
+        Ok(Err(status)) => rpc::messages::of_status(&status),
+        Err(_) => message!("no answer within {} s", REGISTRY_BOUND.as_secs()),
     };
     tracing::info!(
         image = name,
-        reason,
+        reason = reason.as_str(),
         "deploying without the registry's digest"
     );
     Some(Err(reason))

@@ -66,6 +66,15 @@ impl CureMark {
         }
     }
 
+    /// Returns the mark after a replacement in its text. See [`after_replacement`].
+    fn after_replacement(&self, replaced: &Range<usize>, new_len: usize) -> Option<Self> {
+        Some(Self {
+            clause: after_replacement(&self.clause, replaced, new_len)?,
+            command: after_replacement(&self.command, replaced, new_len)?,
+            cost: self.cost,
+        })
+    }
+
     /// Returns `None` if the mark doesn't fit the text.
     fn read(&self, text: &str) -> Option<Cure> {
         let before = text.get(self.clause.start..self.command.start)?;
@@ -87,6 +96,21 @@ impl CureMark {
             ..Cure::by_hand(purpose)
         })
     }
+}
+
+/// Returns a place in a text after `new_len` bytes have replaced a part of it, or `None` if an end of the place was in that part.
+fn after_replacement(
+    place: &Range<usize>,
+    replaced: &Range<usize>,
+    new_len: usize,
+) -> Option<Range<usize>> {
+    let [start, end] = [place.start, place.end].map(|at| {
+        if at <= replaced.start {
+            return Some(at);
+        }
+        Some(replaced.start + new_len + at.checked_sub(replaced.end)?)
+    });
+    Some(start?..end?)
 }
 
 impl Message {
@@ -365,6 +389,25 @@ impl Message {
         Self::from(&self.text[..self.len() - self.advice().len()]).joined("", advice)
     }
 
+    /// Returns the message with a part of its text replaced. A cure that begins or ends within that part loses its mark.
+    ///
+    /// # Panics
+    /// If the range is not a part of the text.
+    #[must_use]
+    pub fn replaced(mut self, range: Range<usize>, replacement: &str) -> Self {
+        self.text.replace_range(range.clone(), replacement);
+        let old = self.marks();
+        let new = Marks {
+            cures: (old.cures.iter())
+                .filter_map(|cure| cure.after_replacement(&range, replacement.len()))
+                .filter(|cure| cure.read(&self.text).is_some())
+                .collect(),
+            volume: after_replacement(&old.volume, &range, replacement.len()).unwrap_or_default(),
+            ..*old
+        };
+        self.marked(|marks| *marks = new)
+    }
+
     /// Returns a message of another machine as one line of at most `chars_max` characters, with the cures that fit.
     #[must_use]
     pub fn printable(&self, chars_max: usize) -> Self {
@@ -478,6 +521,25 @@ mod tests {
     fn cures(message: &Message) -> Vec<String> {
         let line = |cure: Cure| format!("{:?}|{}|{}", cure.cost, cure.purpose, cure.command);
         message.cures().into_iter().map(line).collect()
+    }
+
+    #[test]
+    fn a_replacement_moves_the_marks_and_drops_those_that_it_cuts() {
+        let whole = warning!("web is down"; "wait"; "run {command}" => service_rm("web"));
+        let name = whole.rfind("web").unwrap();
+        let hidden = whole
+            .replaced(name..name + 3, "(hidden)")
+            .replaced(0..3, "x");
+        assert!(hidden.is_warning());
+        assert_eq!(hidden.cause(), "x is down");
+        assert_eq!(
+            cures(&hidden),
+            ["None|wait|", "Data|run|clusterctl service rm (hidden)"]
+        );
+
+        let start = hidden.find("down; w").unwrap();
+        let cut = hidden.replaced(start..start + "down; w".len(), "y");
+        assert_eq!(cures(&cut), ["Data|run|clusterctl service rm (hidden)"]);
     }
 
     #[test]

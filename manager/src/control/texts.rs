@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use rpc::auth::Principal;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tonic::Status;
 
 /// A shorter word of small letters, or a number of up to five digits, may be part of our own sentences.
@@ -93,7 +94,22 @@ impl Secrets {
 
     /// Returns true if the text had one.
     fn hide(&self, text: &mut String) -> bool {
-        let mut is_changed = false;
+        !self.replace_in(text).is_empty()
+    }
+
+    /// Returns a message without the secrets, and with its marks in their new places.
+    fn hidden_in(&self, message: &Message) -> Message {
+        let replaced = self.replace_in(&mut message.as_str().to_owned());
+        replaced
+            .into_iter()
+            .fold(message.clone(), |message, range| {
+                message.replaced(range, HIDDEN)
+            })
+    }
+
+    /// Replaces the secrets in a text. Returns their places, each in the text as the replacements before it have left it.
+    fn replace_in(&self, text: &mut String) -> Vec<Range<usize>> {
+        let mut replaced = Vec::new();
         let is_name = |c: char| c.is_alphanumeric() || c == '_';
         for secret in self.0.iter().filter(|it| !it.is_empty()) {
             let is_word =
@@ -107,11 +123,11 @@ impl Secrets {
                     && !(before.ends_with('`') && after.starts_with(' '));
                 if secret.len() > COMMON_WORD_MAX || (is_whole && (!is_common || is_marked)) {
                     text.replace_range(at..at + secret.len(), HIDDEN);
-                    is_changed = true;
+                    replaced.push(at..at + secret.len());
                 }
             }
         }
-        is_changed
+        replaced
     }
 }
 
@@ -221,10 +237,10 @@ pub(super) fn hide(control: &Control, reply: &mut impl Texts) {
 
 /// Does the same for a message.
 pub(super) fn of_message(control: &Control, message: &Message) -> Message {
-    match hidden(control, message.to_string()) {
-        text if *message == text.as_str() => message.clone(),
-        text => api::earlier::read(&text),
+    if control.principal.sees_values() {
+        return message.clone();
     }
+    secrets(control).hidden_in(message)
 }
 
 /// Does the same as [`hide`], and returns the reply.
@@ -326,6 +342,7 @@ mod tests {
             ),
             ("refused k3y!", "refused (hidden)"),
         ] {
+            assert_eq!(secrets.hidden_in(&text.into()), expected);
             let mut text = text.to_owned();
             secrets.hide(&mut text);
             assert_eq!(text, expected);

@@ -264,7 +264,10 @@ impl Gather {
 
     /// Fills [`Self::tails`] if the request asks for the last lines of each replica.
     async fn divide_tail(&mut self, places: &[Place]) {
-        let Some(tail) = self.request.tail.filter(|_| self.request.tail_per_replica) else {
+        if !self.request.tail_per_replica {
+            return;
+        }
+        let Some(tail) = self.request.tail else {
             return;
         };
         let past = self.past.iter().map(|log| &log.place);

@@ -227,7 +227,7 @@ pub async fn restart(client: &Client, mut args: StopArgs) -> Result<()> {
     let mut errors = Errors::default();
     errors.add(start_services(client, stopped).await);
     if args.is_for_whole_services() {
-        // As in Compose, the command then waits for the new container, and also runs one that has ended.
+        // The command waits for the new container, and also runs one that has ended, because Compose does so.
         let is_whole =
             |row: &ServiceRow, name: &str| row.running == 0 || row.service.spec.name != name;
         for name in args.targets.take_services(client, is_whole).await? {

@@ -59,7 +59,7 @@ pub fn read(options: Options<'_>) -> Result<(StackService, Vec<Warning>)> {
         .context("the options describe no service")?;
     name.clone_into(&mut service.spec.name);
     service.spec.stack = None;
-    // As in Swarm, such a service always restarts by default.
+    // A service outside a stack always restarts by default, which is Swarm's behaviour.
     service.spec.may_finish = false;
     // The network that the reader adds for services without networks.
     service

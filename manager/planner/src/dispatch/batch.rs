@@ -126,7 +126,10 @@ impl Batch {
 
     fn listed_tasks(&mut self, service: ServiceId, state: &State) {
         for task in state.tasks_of_service(service) {
-            if let Some(node) = task.node.filter(|_| !task.status.state.is_ended()) {
+            if task.status.state.is_ended() {
+                continue;
+            }
+            if let Some(node) = task.node {
                 self.tasks.entry(node).or_default().insert(task.id);
             }
         }

@@ -9,8 +9,10 @@ use api::model::{
 const AHEAD_MAX_MS: u64 = 60_000;
 
 pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
-    let runs = service.runs.as_ref();
-    let Some(runs) = runs.filter(|_| service.due_times().is_some()) else {
+    if service.due_times().is_none() {
+        return Vec::new();
+    }
+    let Some(runs) = service.runs.as_ref() else {
         return Vec::new();
     };
     let (object, name) = (Subject::service(service), &service.spec.name);

@@ -19,6 +19,7 @@ use support::atomic_file;
 pub(crate) const FOLDER: &str = "data-files";
 const RECORD: &str = "record.json";
 const COPY: &str = "file";
+const JOURNALS: &str = "journals";
 /// File in the agent's folder whose time is the node's first start with a release that watches writes.
 const FIRST_WATCH: &str = "first-watch";
 /// Number of digests in a record. A stack keeps no more releases.
@@ -53,6 +54,11 @@ impl DataFile {
         } else {
             self.dir.join(COPY)
         }
+    }
+
+    /// Returns the folder for the file's [SQLite journals](crate::sqlite_journals).
+    pub fn journals(&self) -> PathBuf {
+        self.dir.join(JOURNALS)
     }
 
     /// Returns true if the file takes the place of the content with this digest.

@@ -54,6 +54,7 @@ mod secret_files;
 mod session;
 pub mod shared;
 mod shutdown_order;
+mod sqlite_journals;
 mod start_queue;
 mod status_outbox;
 mod supervisor;

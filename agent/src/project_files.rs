@@ -3,6 +3,7 @@
 //! `project-files/DIGEST` has the uploaded archive, and one unpacked copy for each path that it stands in for.
 
 use crate::data_files::DataFiles;
+use crate::sqlite_journals::Journals;
 use crate::volumes::{Volumes, name_for, path_kinds};
 use api::Streaming;
 use api::model::{
@@ -32,6 +33,7 @@ const UNPACKED: &str = "trusted.clusterd.unpacked";
 pub(crate) struct ProjectFiles {
     pub dir: PathBuf,
     pub data_files: DataFiles,
+    pub journals: Journals,
     /// Has the connections to the cluster.
     images: Fetcher,
     /// Lets tasks that start together fetch and unpack their files once.
@@ -55,6 +57,7 @@ impl ProjectFiles {
         }
         Self {
             dir: state_dir.join(FOLDER),
+            journals: Journals::new(data_files.clone()),
             data_files,
             images,
             turn: Mutex::default(),

@@ -97,6 +97,12 @@ impl TaskDir {
         self.0.join("watch-end")
     }
 
+    /// Returns the file with the SQLite databases whose journals lie in the container's layer.
+    #[must_use]
+    pub fn databases(&self) -> PathBuf {
+        self.0.join("databases.json")
+    }
+
     /// Returns the file with the routes that the task has yet to serve.
     #[must_use]
     pub fn awaited_routes(&self) -> PathBuf {

@@ -1,5 +1,6 @@
 //! Removal of tasks from the node: containers, mounts, directories and logs.
 
+use super::databases;
 use crate::ended_logs::{self, Log, task_dirs};
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
@@ -31,6 +32,7 @@ pub(super) async fn remove_task(node: &NodeContext, task: TaskId) -> Result<(), 
 async fn remove(node: &NodeContext, task: TaskId, defers_unmounts: bool) -> Result<(), String> {
     let id = task.to_string();
     let mut problems = Vec::new();
+    let exit = databases::exit_status(node, task).await;
     if let Err(error) = node.runtime.delete(&id).await {
         problems.push(error.to_string());
     }
@@ -45,7 +47,11 @@ async fn remove(node: &NodeContext, task: TaskId, defers_unmounts: bool) -> Resu
         Err(error) => problems.push(error.to_string()),
     }
     let (dir, volumes) = (node.task_dir(task), node.volumes.clone());
+    let journals = node.project_files.journals.clone();
     let clean = move || {
+        if let Err(error) = journals.keep(&dir, exit.as_ref()) {
+            return vec![format!("can't keep the journals of SQLite: {error}")];
+        }
         if defers_unmounts {
             volumes.defer_unmounts(&dir);
         }

@@ -7,6 +7,8 @@
 use super::assigned_task::AssignedTask;
 use crate::node_context::NodeContext;
 use crate::project_files::{blocking, is_written_copy};
+use crate::sqlite_journals::has_journal;
+use crate::task_dir::TaskDir;
 use api::model::Mount;
 use futures_util::future::join_all;
 use runtime::oci;
@@ -53,10 +55,8 @@ pub(super) async fn watch(node: &NodeContext, assigned: &AssignedTask, ended: &C
     };
     let since = (marker.mtime(), marker.mtime_nsec());
     let _end = WatchEnd(dir.watch_end());
-    let id = assigned.task.id.to_string();
     join_all(files.iter().map(|file| async {
-        if was_written_earlier(file).await || is_written(node, &id, &file.place, since, ended).await
-        {
+        if was_written_earlier(file).await || is_written(node, &dir, file, since, ended).await {
             record(node, file).await;
         }
     }))
@@ -106,22 +106,30 @@ async fn was_written_earlier(file: &MountedFile<'_>) -> bool {
 /// Waits until the container has changed a file. Returns false if the container ends without that.
 async fn is_written(
     node: &NodeContext,
-    container: &str,
-    file: &Path,
+    dir: &TaskDir,
+    file: &MountedFile<'_>,
     since: FileTime,
     ended: &CancellationToken,
 ) -> bool {
-    let writes = node.runtime.watch_writes(container, file);
-    if has_changed(file, since) {
+    let writes = node.runtime.watch_writes(dir.name(), &file.place);
+    if has_new_data(dir, file, since) {
         return true;
     }
     if let Some(writes) = writes {
+        // SQLite keeps the database open and writes only to the WAL, which causes no event.
+        while !writes.has_any() && !ended.is_cancelled() && dir.databases().exists() {
+            let wait = tokio::time::timeout(INTERVAL, writes.wait());
+            ended.run_until_cancelled(wait).await;
+            if has_journal(dir, file.source) {
+                return true;
+            }
+        }
         ended.run_until_cancelled(writes.wait()).await;
         if !writes.has_any() {
             return false;
         }
     }
-    while !has_changed(file, since) {
+    while !has_new_data(dir, file, since) {
         if ended.is_cancelled() {
             return false;
         }
@@ -130,6 +138,11 @@ async fn is_written(
             .await;
     }
     true
+}
+
+/// Returns true if a file has changed, or if the container has a journal of SQLite for it.
+fn has_new_data(dir: &TaskDir, file: &MountedFile<'_>, since: FileTime) -> bool {
+    has_changed(&file.place, since) || has_journal(dir, file.source)
 }
 
 /// Returns true if a file's content is newer than `since`. A copy has the modification time of the deploying machine, whose

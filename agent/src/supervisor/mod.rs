@@ -12,6 +12,7 @@ mod awaited_routes;
 mod cleanup;
 mod container_end;
 pub(crate) mod data_stamp;
+mod databases;
 mod driver;
 mod earlier_images;
 mod file_writes;

@@ -2,6 +2,7 @@
 
 use super::adopt::HEALTH_LABEL;
 use super::assigned_task::{AssignedTask, ContainerFacts};
+use super::databases;
 use super::earlier_images::EarlierImages;
 use super::health::HealthProbe;
 use super::task_network::{self, OWNER_LABEL};
@@ -14,6 +15,7 @@ use crate::overlay_view::ViewError;
 use crate::payloads::PayloadMap;
 use crate::running_task::TaskObserver;
 use crate::secret_files::{self, SecretFile};
+use crate::sqlite_journals::Database;
 use crate::start_queue::StartPermit;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
@@ -61,6 +63,7 @@ pub(super) struct Prepared {
     pub held: Vec<OwnedFd>,
     pub health: Option<HealthProbe>,
     pub facts: ContainerFacts,
+    pub databases: Vec<Database>,
     pub permit: Option<StartPermit>,
 }
 
@@ -98,6 +101,7 @@ pub(super) async fn prepare(
     assigned: &AssignedTask,
     cancel: &CancellationToken,
 ) -> Result<Prepared, PrepareError> {
+    let assigned_mounts = &assigned.template.container.mounts;
     let mut assigned = assigned.clone();
     let spec = &mut assigned.template.container;
     container::replace_placeholders(spec, &assigned.task, &node.hostname)?;
@@ -108,6 +112,7 @@ pub(super) async fn prepare(
     };
     let assigned = &assigned;
     let spec = &assigned.template.container;
+    let databases = databases::find(node, assigned_mounts, &spec.mounts).await;
     let hostname = container::hostname(&assigned.task, &assigned.template, &node.hostname);
     let image = tokio::select! {
         image = image_for(&node.images, spec, assigned.task.id) => image?,
@@ -161,6 +166,7 @@ pub(super) async fn prepare(
         launch: launch.clone(),
         earlier,
         written_copies,
+        has_databases: !databases.is_empty(),
         payloads,
     };
     let prepare_files = support::task::spawn_blocking(move || work.run());
@@ -202,6 +208,7 @@ pub(super) async fn prepare(
         spec: shim,
         held,
         health,
+        databases,
         facts: ContainerFacts {
             image,
             hostname,
@@ -250,6 +257,8 @@ struct FileWork {
     earlier: EarlierImages,
     /// Paths in the container at which it may write to this node's copy of a project file.
     written_copies: Vec<String>,
+    /// True if SQLite may write journals to the container's layer.
+    has_databases: bool,
     payloads: PayloadMap,
 }
 
@@ -262,7 +271,12 @@ impl FileWork {
         write(&dir.image_id(), &self.image.id.to_string())?;
         write(&dir.service_id(), &self.assigned.task.service.to_string())?;
         write(&dir.slot(), &self.assigned.task.slot.to_string())?;
-        let rootfs = images::mount_volatile_rootfs(&self.image, &dir.image_mount())?;
+        // A volatile mount ignores `fsync`, so a power loss would take commits from a journal.
+        let rootfs = if self.has_databases {
+            images::mount_rootfs(&self.image, &dir.image_mount())?
+        } else {
+            images::mount_volatile_rootfs(&self.image, &dir.image_mount())?
+        };
         let mut files = self.launch.files(rootfs, &self.volumes)?;
         self.earlier.apply(&self.launch, &files.mounts);
         self.launch.enter(&mut files, self.shared, &self.volumes)?;

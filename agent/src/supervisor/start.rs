@@ -1,10 +1,10 @@
 //! Start of a prepared container: waits for a client and a lease if the container needs them, and marks the task as started.
 
 use super::assigned_task::AssignedTask;
-use super::data_stamp;
 use super::prepare::Prepared;
 use super::saved_end::save_end;
 use super::task_state::{End, Input};
+use super::{data_stamp, databases};
 use crate::attach_requests::AttachRequest;
 use crate::node_context::NodeContext;
 use api::model::{TaskState, Timestamp};
@@ -91,6 +91,11 @@ impl Start {
             tokio::fs::write(&marker, "")
                 .await
                 .map_err(|error| format!("can't write {}: {error}", marker.display()))?;
+            if attempts == 1 {
+                databases::provide_journals(&self.node, task, &prepared)
+                    .await
+                    .map_err(|error| format!("can't provide the journals of SQLite: {error}"))?;
+            }
             let held: io::Result<Vec<OwnedFd>> =
                 prepared.held.iter().map(OwnedFd::try_clone).collect();
             let held =

@@ -32,12 +32,12 @@ pub(crate) fn resolve(root: &Path, path: &str) -> io::Result<OwnedFd> {
 }
 
 /// Returns a path that leads to an open file, even after the file was renamed.
-pub(super) fn proc_path(file: &impl AsFd) -> PathBuf {
+pub(crate) fn proc_path(file: &impl AsFd) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_fd().as_raw_fd()).into()
 }
 
 /// Returns the current path of an open file, without links.
-pub(super) fn path_of(file: &impl AsFd) -> io::Result<PathBuf> {
+pub(crate) fn path_of(file: &impl AsFd) -> io::Result<PathBuf> {
     fs::read_link(proc_path(file))
 }
 

@@ -29,6 +29,8 @@ mod walk;
 mod writeback;
 
 #[cfg(target_os = "linux")]
+pub use extents::first as first_extent;
+#[cfg(target_os = "linux")]
 pub use space::{AlmostFull, Meter, is_half_empty, needed_bytes, spare_bytes};
 #[cfg(target_os = "linux")]
 pub use sync::{Journal, Mirror, Progress, Round, Writers, file_versions, receive, send};

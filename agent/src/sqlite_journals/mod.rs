@@ -119,6 +119,23 @@ impl Journals {
         Ok(())
     }
 
+    /// Records that another program has made the last write to the file with this source, while a container has it.
+    pub fn note_foreign_write(&self, dir: &TaskDir, source: &str) -> io::Result<()> {
+        let _started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(mut record) = Record::load(dir)? else {
+            return Ok(());
+        };
+        for database in &mut record.databases {
+            if database.mount.source == source
+                && let Some(file) = self.current_state(&database.mount)?
+            {
+                // `cp -p` sets an old time of modification.
+                database.foreign_write_at = Some(file.changed_at);
+            }
+        }
+        record.save()
+    }
+
     /// Keeps the journals of a container that has ended. After an error, the caller must not remove its layer.
     pub fn keep(&self, dir: &TaskDir, exit: Option<&ExitStatus>) -> io::Result<()> {
         if !dir.databases().exists() {
@@ -202,6 +219,15 @@ impl Journals {
         let data_file = self.data_files.find(&database.source)?;
         Some(KeptJournals::new(data_file.journals()))
     }
+}
+
+/// Returns the databases of a container that has started. Blocks.
+pub(crate) fn databases_of(dir: &TaskDir) -> Vec<Database> {
+    let Ok(Some(record)) = Record::load(dir) else {
+        return Vec::new();
+    };
+    let databases = record.databases.into_iter();
+    databases.map(|database| database.mount).collect()
 }
 
 /// Returns true if a container has a journal with content beside the file with this source. Blocks.

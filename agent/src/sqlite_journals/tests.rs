@@ -163,6 +163,19 @@ fn a_file_that_was_replaced_beside_a_running_container_gets_no_wal() {
 }
 
 #[test]
+fn a_file_that_was_overwritten_beside_a_running_container_gets_no_wal() {
+    let node = Node::new();
+    let first = node.start(1);
+    write_at(&first.upper().join(WAL), "commits", 2);
+    write_at(&node.database.place, "restored with its old time", 0);
+    node.journals
+        .note_foreign_write(&first, &node.database.source)
+        .unwrap();
+    node.remove(&first);
+    assert_eq!(read(&node.start(2), WAL), None);
+}
+
+#[test]
 fn a_change_after_the_end_counts_unless_the_clock_was_set_back() {
     let node = Node::new();
     let record = Record::load(&node.start(1)).unwrap().unwrap();

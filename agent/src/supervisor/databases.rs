@@ -1,12 +1,20 @@
 //! Connects a task to the [journals](crate::sqlite_journals) of the SQLite databases that it mounts as single files.
 
+use super::data_stamp::may_mount;
 use super::prepare::Prepared;
 use crate::node_context::NodeContext;
-use crate::sqlite_journals::Database;
+use crate::sqlite_journals::{Database, databases_of};
+use crate::task_dir::TaskDir;
 use api::model::{Mount, TaskId};
+use futures_util::future::join_all;
 use runtime::ExitStatus;
 use std::io;
+use std::time::Duration;
 use support::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+/// Pause after each recorded write of another program, because the record is synced to disk.
+const RECORD_PAUSE: Duration = Duration::from_millis(200);
 
 /// Returns the databases among a task's mounts. `provided` are the same mounts with the places of their files on this node.
 pub(super) async fn find(
@@ -53,6 +61,65 @@ pub(super) async fn provide_journals(
     let journals = node.project_files.journals.clone();
     let dir = node.task_dir(task);
     spawn_blocking(move || journals.provide(&dir, databases, &targets, &containers)).await?
+}
+
+/// Records the writes of other programs to a task's databases, such as a `cp` over the file. Returns after a last check when
+/// `ended` is cancelled.
+pub(super) async fn watch(node: &NodeContext, task: TaskId, ended: &CancellationToken) {
+    let dir = node.task_dir(task);
+    let databases = databases_of(&dir);
+    if databases.is_empty() {
+        return;
+    }
+    // Writes through the container's own mounts would count as those of another program.
+    let config = node.runtime.config(dir.name());
+    if config.is_ok_and(|config| !may_mount(&config)) {
+        let watches = databases
+            .iter()
+            .map(|database| watch_database(node, &dir, database, ended));
+        join_all(watches).await;
+    }
+}
+
+async fn watch_database(
+    node: &NodeContext,
+    dir: &TaskDir,
+    database: &Database,
+    ended: &CancellationToken,
+) {
+    let Some(writes) = node
+        .runtime
+        .watch_foreign_writes(dir.name(), &database.place)
+    else {
+        return;
+    };
+    loop {
+        ended.run_until_cancelled(writes.wait()).await;
+        let is_last_check = ended.is_cancelled();
+        if writes.has_any() {
+            writes.clear();
+            if let Err(error) = note_foreign_write(node, dir, database).await {
+                tracing::warn!(file = database.source, %error, "can't record another program's write to a database");
+            }
+        }
+        if is_last_check {
+            return;
+        }
+        ended
+            .run_until_cancelled(tokio::time::sleep(RECORD_PAUSE))
+            .await;
+    }
+}
+
+async fn note_foreign_write(
+    node: &NodeContext,
+    dir: &TaskDir,
+    database: &Database,
+) -> io::Result<()> {
+    let journals = node.project_files.journals.clone();
+    let dir = dir.clone();
+    let source = database.source.clone();
+    spawn_blocking(move || journals.note_foreign_write(&dir, &source)).await?
 }
 
 /// Returns the exit status of a container that has databases. Call it before the container is deleted.

@@ -7,7 +7,7 @@ use super::probe::{CheckResult, Prober};
 use super::saved_end::save_end;
 use super::start::Start;
 use super::task_state::{Action, End, Exit, InitialState, Input, TaskMachine};
-use super::{awaited_routes, container_end, file_writes, symptoms};
+use super::{awaited_routes, container_end, databases, file_writes, symptoms};
 use crate::node_context::NodeContext;
 use crate::route_trial;
 use crate::running_task::HealthReport;
@@ -122,7 +122,11 @@ async fn wait_and_watch_files(node: &NodeContext, assigned: &AssignedTask) -> Ex
         ended.cancel();
         exit
     };
-    let (exit, ()) = tokio::join!(wait, file_writes::watch(node, assigned, &ended));
+    let (exit, (), ()) = tokio::join!(
+        wait,
+        file_writes::watch(node, assigned, &ended),
+        databases::watch(node, assigned.task.id, &ended)
+    );
     exit
 }
 

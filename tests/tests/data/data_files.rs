@@ -152,6 +152,10 @@ fn a_restored_database_gets_no_earlier_wal() {
 
         add_order(server, 2)?;
         server.ok("c stack stop s; cp backup.db app.db; c stack start s")?;
+        has_orders(server, "1")?;
+        add_order(server, 3)?;
+        server.ok("cp backup.db app.db")?;
+        kill_container(server)?;
         has_orders(server, "1")
     });
 }

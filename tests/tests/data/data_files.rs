@@ -48,8 +48,13 @@ fn a_rollback_returns_an_edited_file_and_keeps_a_written_one() {
         // The editor replaces the file, which the running container doesn't see.
         let said =
             server.ok(r"printf 'SQLite format 3\0 edited' >new; mv new app.db; c deploy s")?;
-        contains(&said, &["put the database into a folder"])?;
-        server.prints("c exec s_app grep -c edited /app.db", "1")
+        ensure!(!said.contains("SQLite"), "{said}");
+        server.prints("c exec s_app grep -c edited /app.db", "1")?;
+
+        server.prints(
+            "sed -i 's|{placement|{replicas: 2, placement|' compose.yml; c deploy --plan s",
+            "several containers use ./app.db at once",
+        )
     });
 }
 

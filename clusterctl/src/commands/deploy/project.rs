@@ -6,7 +6,7 @@ use crate::{output, screen};
 use anyhow::{Context, Result, ensure};
 use api::model::{
     Message, Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath,
-    Service, ServiceSpec, StackSpec, Timestamp,
+    Service, ServiceMode, ServiceSpec, StackSpec, Timestamp, UpdateOrder,
 };
 use api::proto::{DataFile, Digests, ListServicesRequest};
 use api::{message, warning};
@@ -37,31 +37,37 @@ pub struct Project<'a> {
 struct Bind<'a> {
     written: String,
     mounts: Vec<&'a mut Mount>,
+    /// True if a service with one of the mounts runs several tasks at once.
+    has_parallel_tasks: bool,
 }
 
 /// Returns the relative binds of a stack by their full paths.
 fn binds(stack: &mut StackSpec) -> BTreeMap<String, Bind<'_>> {
     let mut binds = BTreeMap::new();
-    for mount in stack
-        .services
-        .values_mut()
-        .flat_map(|service| &mut service.spec.template.container.mounts)
-    {
-        if let (Some(project), MountSource::Bind(path)) =
-            (mount.options.project.take(), &mount.source)
-            && !api::template::is_template(path)
-        {
-            binds
-                .entry(path.clone())
-                .or_insert(Bind {
+    for service in stack.services.values_mut() {
+        let has_parallel_tasks = has_parallel_tasks(&service.spec);
+        for mount in &mut service.spec.template.container.mounts {
+            if let (Some(project), MountSource::Bind(path)) =
+                (mount.options.project.take(), &mount.source)
+                && !api::template::is_template(path)
+            {
+                let bind = binds.entry(path.clone()).or_insert(Bind {
                     written: project.written,
                     mounts: Vec::new(),
-                })
-                .mounts
-                .push(mount);
+                    has_parallel_tasks: false,
+                });
+                bind.mounts.push(mount);
+                bind.has_parallel_tasks |= has_parallel_tasks;
+            }
         }
     }
     binds
+}
+
+/// Returns true if a node may run two tasks of a service at once.
+fn has_parallel_tasks(spec: &ServiceSpec) -> bool {
+    spec.update.order == UpdateOrder::StartFirst
+        || matches!(spec.mode, ServiceMode::Replicated { replicas: 2.. })
 }
 
 /// A mount of a deployed service.
@@ -187,7 +193,6 @@ impl<'a> Project<'a> {
                     },
                 ))
             });
-            self.notes.extend(sqlite_warning(&path, &bind));
             let data_file = self.data_file(&path, &bind, deployed);
             let (source, mut project) = match root {
                 _ if let Some(kept) = data_file => kept,
@@ -201,10 +206,12 @@ impl<'a> Project<'a> {
                 }
                 _ => {
                     let (source, project) = self.data_folder(&path, &bind.written, &old)?;
-                    roots.push((path, source.clone(), project.clone()));
+                    roots.push((path.clone(), source.clone(), project.clone()));
                     (source, project)
                 }
             };
+            self.notes
+                .extend(sqlite_warning(&path, &bind, project.kind));
             project.written = bind.written;
             for mount in bind
                 .mounts
@@ -471,10 +478,29 @@ fn is_created_after(path: &str, time: Timestamp) -> bool {
     since_epoch.is_some_and(|age| i64::try_from(age.as_millis()).is_ok_and(|ms| ms > time.0))
 }
 
-/// Returns a warning for a single file that seems to be a database of SQLite. Its journal is a file beside it, in the container.
-fn sqlite_warning(path: &str, bind: &Bind<'_>) -> Option<Message> {
-    if bind.mounts.iter().all(|mount| mount.read_only) || !Path::new(path).is_file() {
+/// Returns a warning for a database of SQLite in a single file, if containers share it or if nodes don't keep its journals.
+fn sqlite_warning(path: &str, bind: &Bind<'_>, kind: ProjectKind) -> Option<Message> {
+    if bind.mounts.iter().all(|mount| mount.read_only) || !is_sqlite_file(path) {
         return None;
+    }
+    if kind != ProjectKind::Copied {
+        return Some(warning!(
+            "SQLite keeps its last commits in a file beside {}, which a restart loses unless the program has closed the database", bind.written;
+            "put the database into a folder, and mount that"
+        ));
+    }
+    (bind.mounts.len() > 1 || bind.has_parallel_tasks).then(|| {
+        warning!(
+            "several containers use {} at once, and none sees the commits that SQLite keeps beside it in another one", bind.written;
+            "put the database into a folder, and mount that"
+        )
+    })
+}
+
+/// Returns true for a file that seems to be a database of SQLite.
+fn is_sqlite_file(path: &str) -> bool {
+    if !Path::new(path).is_file() {
+        return false;
     }
     let mut header = [0; SQLITE_HEADER.len()];
     let has_header = File::open(path)
@@ -484,12 +510,7 @@ fn sqlite_warning(path: &str, bind: &Bind<'_>) -> Option<Message> {
     let has_name = [".db", ".sqlite", ".sqlite3"]
         .iter()
         .any(|end| path.ends_with(end));
-    (has_header || (is_empty && has_name)).then(|| {
-        warning!(
-            "SQLite keeps its last commits in a file beside {}, which a restart loses unless the program has closed the database", bind.written;
-            "put the database into a folder, and mount that"
-        )
-    })
+    has_header || (is_empty && has_name)
 }
 
 /// Returns the digest and the archive of a path.

@@ -4,6 +4,11 @@ use std::time::Instant;
 /// Run with `cargo test -p scheduler --release -- --ignored --nocapture large`.
 #[test]
 #[ignore = "a measurement that prints the duration of passes over large clusters"]
+#[expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "this measurement reads the clock, and prints"
+)]
 fn large_clusters() {
     let sizes = [(1_000, 1_000, 100), (10_000, 1_000, 1_000)];
     for (nodes, services, replicas) in sizes {

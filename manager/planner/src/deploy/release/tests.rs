@@ -48,7 +48,7 @@ fn commit(state: &mut State, (ops, reply): (Vec<Op>, DeployStackReply)) -> Deplo
 }
 
 fn deploy(state: &mut State, file: &StackSpec) -> DeployStackReply {
-    let planned = plan(state, file, &Author::default(), NOW, rand::random);
+    let planned = plan(state, file, &Author::default(), NOW, crate::testing::new_id);
     commit(state, planned.unwrap())
 }
 
@@ -60,7 +60,13 @@ fn roll_back(state: &mut State, to: Option<u32>) -> Result<DeployStackReply, Str
         show_values: false,
         ..Rollback::default()
     };
-    let planned = rollback(state, &request, &Author::default(), NOW, rand::random);
+    let planned = rollback(
+        state,
+        &request,
+        &Author::default(),
+        NOW,
+        crate::testing::new_id,
+    );
     Ok(commit(
         state,
         planned.map_err(|refusal| refusal.text.to_string())?,
@@ -137,7 +143,7 @@ fn a_removed_stack_returns_with_a_change_by_hand() {
     deploy(&mut state, &file(1, 0, &["web"]));
     let changed = &file(2, 0, &["web"]).services["shop_web"];
     let revision = service(&state, "shop_web").meta.revision;
-    let ops = crate::deploy::single(&state, changed, Some(revision), NOW, rand::random);
+    let ops = crate::deploy::single(&state, changed, Some(revision), NOW, crate::testing::new_id);
     apply(&mut state, ops.unwrap());
     let (mut removal, _) = crate::stacks::removal(&state, "shop").unwrap();
     removal.extend(keep(&state, "shop", NOW));
@@ -171,7 +177,7 @@ fn a_rollback_after_a_change_by_hand_returns_to_the_newest_release() {
     deploy(&mut state, &file(2, 0, &["web"]));
     let changed = &file(3, 0, &["web"]).services["shop_web"];
     let revision = service(&state, "shop_web").meta.revision;
-    let ops = crate::deploy::single(&state, changed, Some(revision), NOW, rand::random);
+    let ops = crate::deploy::single(&state, changed, Some(revision), NOW, crate::testing::new_id);
     apply(&mut state, ops.unwrap());
     for version in [2, 1] {
         assert_eq!(roll_back(&mut state, None).unwrap().restores, Some(version));

@@ -7,6 +7,7 @@ mod records;
 mod repositories;
 mod revisions;
 mod routes;
+mod slot_writes;
 mod stops;
 mod tasks;
 mod times;

@@ -71,8 +71,11 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         };
         let is_updating =
             other.paused().is_none() && other.update.iter().any(|it| !it.state.has_ended());
+        // A deploy resumes a paused update without a new revision.
+        let is_resumed_with_it = is_updating && update_start(other) == update_start(service);
         let is_awaited = match on.condition {
             DependencyCondition::Completed => !is_rollback && !is_kept,
+            _ if is_resumed_with_it => true,
             _ => other.template_revision >= service.template_revision && (is_updating || !is_kept),
         };
         if is_awaited && !is_met(state, on, true) {
@@ -85,6 +88,10 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         }
     }
     None
+}
+
+fn update_start(service: &Service) -> Option<Timestamp> {
+    service.update.as_ref().map(|update| update.started_at)
 }
 
 /// Returns the first dependency that doesn't run yet. A completed job doesn't run again, so its own dependencies take its place.

@@ -8,7 +8,7 @@ use crate::leader::Leader;
 use crate::raft_rpc::hand_over;
 use crate::{jobs, node_notifier, role_reconciler, scheduling_loop};
 use api::model::NodeId;
-use planner::jobs::{backups, moves, restores, route_watch, standbys};
+use planner::jobs::{backups, moves, restores, standbys};
 use planner::release;
 use raft_store::{Handle, Leadership};
 use std::time::Duration;
@@ -140,8 +140,7 @@ pub(crate) async fn run_all(leader: &Leader) {
         jobs::run::<backups::Job>(leader),
         jobs::run::<archives::Job>(leader),
         jobs::run::<release::Job>(leader),
-        jobs::run::<route_watch::Job>(leader),
-        jobs::run::<planner::release::watch::Job>(leader),
+        jobs::run::<planner::watch::Job>(leader),
         jobs::run::<early_images::Job>(leader),
         jobs::run::<checks::Job>(leader),
         jobs::run::<standbys::Job>(leader),

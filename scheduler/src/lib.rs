@@ -23,12 +23,14 @@ mod batch;
 mod companions;
 pub mod exposure;
 pub mod forecast;
+pub mod judge;
 mod members;
 mod orchestrate;
 mod place;
 pub mod rebalance;
 pub mod releases;
 pub mod routes;
+mod slot_status;
 mod view;
 pub mod volumes;
 
@@ -46,7 +48,7 @@ use std::collections::BTreeSet;
 use view::ClusterView;
 
 pub use members::has_members;
-pub use orchestrate::{fail_update, rollback, run_now};
+pub use orchestrate::{rollback, run_now};
 pub use place::matches as meets_constraint;
 
 /// Most changes in one transaction. Keeps log entries small, and limits what one refused transaction delays.
@@ -70,10 +72,11 @@ pub fn schedule(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128) ->
 fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: usize) -> Decision {
     let view = ClusterView::new(state);
     let mut batch = Batch::new(now, ops_max);
-    let mut plans = orchestrate::plans(&view, now);
+    let verdicts = releases::Verdicts::new(state, now);
+    let mut plans = orchestrate::plans(&view, &verdicts, now);
     let (rebalance, rebalance_at) = rebalance::automatic(state, now);
-    let (results, results_at) = releases::advance(state, now);
-    let (leaving, leaving_at) = releases::removals(state, now);
+    let (results, results_at) = releases::advance(state, &verdicts, now);
+    let (leaving, leaving_at) = releases::removals(state, &verdicts, now);
     let mut observed = volumes::observe(state);
     let standby_at = volumes::standby::assign(&view, &mut observed, now);
     let next = plans
@@ -85,6 +88,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         .chain(standby_at)
         .min();
     batch.add_each(rebalance);
+    batch.add_each(orchestrate::ended_watches(state));
     batch.add_each(raised_level(state).map(Op::RaiseLevel));
     let mut changed = volumes::changes(state, &observed, now);
     for moved in volumes::moves::advance(state, &observed) {
@@ -289,7 +293,10 @@ pub fn explain(state: &State, task: &Task) -> Option<Message> {
     let is_own = |request: &TaskRequest<'_>| request.slot == task.slot;
     // A global service has one node for each slot.
     let requests = match tasks.service.spec.mode {
-        ServiceMode::Global => orchestrate::plan(&view, tasks, Timestamp::default()).requests,
+        ServiceMode::Global => {
+            let verdicts = releases::Verdicts::default();
+            orchestrate::plan(&view, tasks, &verdicts, Timestamp::default()).requests
+        }
         ServiceMode::Replicated { .. } => Vec::new(),
     };
     let request = requests.into_iter().find(is_own).unwrap_or(TaskRequest {

@@ -372,7 +372,7 @@ impl TaskMachine {
             None => self.ready(out, now),
             Some(_) if self.route_wait.is_some() => {}
             Some((time_ms, (_, since))) => {
-                self.route_wait = Some(RouteWait::new(since.min(now).plus_ms(time_ms), now));
+                self.route_wait = Some(RouteWait::new(since.min(now), time_ms, now));
                 out.push(Action::TryRoutes(0));
             }
         }

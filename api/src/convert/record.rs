@@ -21,6 +21,7 @@ impl From<&Record> for proto::Record {
             RecordBody::KeptCopy(body) => Body::KeptCopy((&**body).into()),
             RecordBody::RemovedStack(body) => Body::RemovedStack((&**body).into()),
             RecordBody::Timeline(body) => Body::Timeline((&**body).into()),
+            RecordBody::UpdateWatch(body) => Body::UpdateWatch((&**body).into()),
             RecordBody::StackClone(body) => Body::StackClone((&**body).into()),
             RecordBody::DataChange(body) => Body::DataChange((&**body).into()),
         };
@@ -52,6 +53,7 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::KeptCopy(body)) => RecordBody::KeptCopy(Box::new(body.try_into()?)),
             Some(Body::RemovedStack(body)) => RecordBody::RemovedStack(Box::new(body.try_into()?)),
             Some(Body::Timeline(body)) => RecordBody::Timeline(Box::new(body.try_into()?)),
+            Some(Body::UpdateWatch(body)) => RecordBody::UpdateWatch(Box::new(body.try_into()?)),
             Some(Body::StackClone(body)) => RecordBody::StackClone(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };

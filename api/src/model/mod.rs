@@ -53,6 +53,7 @@ mod schedule;
 mod service;
 mod service_stop;
 mod site_answer;
+mod site_report;
 mod source;
 mod stack;
 mod stack_clone;
@@ -117,6 +118,7 @@ pub use schedule::*;
 pub use service::*;
 pub use service_stop::*;
 pub use site_answer::*;
+pub use site_report::*;
 pub use source::*;
 pub use stack::*;
 pub use standby::*;
@@ -175,6 +177,12 @@ impl Timestamp {
     #[must_use]
     pub fn plus_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add_unsigned(ms))
+    }
+
+    /// Returns this time minus `ms` milliseconds, saturating.
+    #[must_use]
+    pub fn minus_ms(self, ms: u64) -> Self {
+        Self(self.0.saturating_sub_unsigned(ms))
     }
 
     /// Returns the milliseconds from `earlier` to this time, or 0 if `earlier` is later.

@@ -2,7 +2,7 @@
 
 use super::{
     Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptCopy, KeptPolicy, Meta, Release,
-    RemovedStack, RouteSettings, StackClone, StackSource, Timeline,
+    RemovedStack, RouteSettings, StackClone, StackSource, Timeline, UpdateWatch,
 };
 use crate::wire::Proto;
 
@@ -55,6 +55,7 @@ pub enum RecordKind {
     StackClone,
     RemovedStack,
     Timeline,
+    UpdateWatch,
 }
 
 impl RecordKind {
@@ -76,6 +77,7 @@ impl RecordKind {
             Self::StackClone => "copy",
             Self::RemovedStack => "removed stack",
             Self::Timeline => "timeline",
+            Self::UpdateWatch => "watch of an update",
         }
     }
 }
@@ -141,5 +143,6 @@ contents!(
     KeptCopy,
     StackClone,
     RemovedStack,
-    Timeline
+    Timeline,
+    UpdateWatch
 );

@@ -61,7 +61,7 @@ pub struct Release {
     pub troubled_at: Option<Timestamp>,
     /// Services whose images are still to be fetched before the switch.
     pub unfetched: Vec<String>,
-    /// Services whose routes are still to be tried: on the present tasks before the switch, and on the new ones after it.
+    /// Services whose changed routes are still to be tried on the present tasks, before the switch.
     pub untried: Vec<String>,
     /// Volumes and policies that the stack gets at the switch of a deploy.
     pub file: Option<Stack>,

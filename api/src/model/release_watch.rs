@@ -1,6 +1,7 @@
-//! The verdict on a release, and its rollback. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
+//! The facts by which a release is judged, and its automatic rollback. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
 
-use super::{Message, Release, SiteAnswer};
+use super::{AnswerKind, Message, Release, SiteAnswer, SiteReport, Timestamp};
+use crate::advice;
 use crate::wire::Proto;
 use std::collections::BTreeSet;
 
@@ -19,10 +20,16 @@ pub struct ReleaseWatch {
     pub checks: Vec<SiteCheck>,
     /// Ports of the services that ran before the release.
     pub listened: Vec<ServicePorts>,
-    /// True until `checks` have passed with all new tasks.
+    /// True if the leader probes the site. It ends with the release's success.
     pub awaits_site: bool,
     /// Changed service that has kept crashing since the release succeeded; empty if there is none.
     pub crashing: String,
+    /// Results of the probes since `switched_at`. This and the following fields need [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub report: Option<SiteReport>,
+    /// Time at which the services got their configurations: at the switch, at a retry, or at the automatic rollback.
+    pub switched_at: Option<Timestamp>,
+    /// Number of the release that served before this one, although a worker of it had failed.
+    pub served_before: Option<u32>,
 }
 
 impl ReleaseWatch {
@@ -45,6 +52,8 @@ pub struct SiteCheck {
     pub before: SiteAnswer,
     /// Answer at the verdict, or after the rollback.
     pub after: SiteAnswer,
+    /// Path of the page that has given `after`; empty if there was no redirect. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub redirected_to: String,
 }
 
 impl SiteCheck {
@@ -69,6 +78,32 @@ impl SiteCheck {
             self.url.clone()
         }
     }
+
+    /// Returns a text such as ` (at /login, after a redirect)`; empty if there was no redirect.
+    #[must_use]
+    pub fn redirect_note(&self) -> String {
+        if self.redirected_to.is_empty() {
+            return String::new();
+        }
+        let path = crate::text::inert(&self.redirected_to);
+        format!(" (at {path}, after a redirect)")
+    }
+
+    /// Returns the settings that usually cause `after` behind a proxy; empty for other answers.
+    #[must_use]
+    pub fn usual_fix(&self) -> Message {
+        if self.after.kind == AnswerKind::RedirectLoop {
+            return advice!(
+                "let the program trust the header X-Forwarded-Proto, as with SECURE_PROXY_SSL_HEADER in Django or config.assume_ssl in Rails"
+            );
+        }
+        if matches!(self.after.status, 400 | 403) {
+            return advice!(
+                "if that is not intended, let the program accept the route's host name, as with ALLOWED_HOSTS in Django or config.hosts in Rails"
+            );
+        }
+        Message::default()
+    }
 }
 
 /// TCP ports on which a task of a service listens.
@@ -92,13 +127,37 @@ pub struct AutomaticRollback {
     /// Reason why the return was refused, or why a service doesn't work after it.
     #[proto(marked)]
     pub problem: Message,
+    /// The only services that are rolled back, because a migration has run and the site works. Empty if the whole stack is.
+    /// This and `migrations` need [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub only: Vec<String>,
+    /// Jobs that other services wait for, and that the failed release has run.
+    pub migrations: Vec<String>,
 }
 
 impl AutomaticRollback {
-    /// Returns true if a service keeps the failed release's version.
+    /// Returns true if a service keeps the failed release's version because of its data.
+    #[must_use]
+    pub fn keeps_for_data(&self, service: &str) -> bool {
+        self.stays.iter().any(|staying| staying.service == service)
+    }
+
+    /// Returns true if the site keeps the failed release's version, and only workers are rolled back.
+    #[must_use]
+    pub fn keeps_site(&self) -> bool {
+        !self.only.is_empty()
+    }
+
+    /// Returns true if a service keeps the failed release's version, for any reason.
     #[must_use]
     pub fn leaves_out(&self, service: &str) -> bool {
-        self.stays.iter().any(|staying| staying.service == service)
+        let is_rolled_back = !self.keeps_site() || self.only.iter().any(|name| name == service);
+        !is_rolled_back || self.keeps_for_data(service)
+    }
+
+    /// Returns true if no service keeps the failed release's version.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.stays.is_empty() && !self.keeps_site()
     }
 }
 
@@ -127,12 +186,28 @@ pub struct StayingService {
 }
 
 impl Release {
+    /// Leaves out the times and lists of the judge that managers before 0.7.0 would drop. All managers must store the same state.
+    pub fn drop_fields_of_0_7(&mut self) {
+        self.watch.switched_at = None;
+        self.watch.served_before = None;
+        if let Some(rollback) = &mut self.rollback {
+            rollback.only.clear();
+            rollback.migrations.clear();
+        }
+    }
+
     /// Returns the rollback, once it has given the services their earlier configurations.
     #[must_use]
     pub fn returned(&self) -> Option<&AutomaticRollback> {
         self.rollback
             .as_ref()
             .filter(|back| matches!(back.step, RollbackStep::Switched | RollbackStep::Done))
+    }
+
+    /// Returns the rollback, if it has taken the site back to the earlier release.
+    #[must_use]
+    pub fn undone(&self) -> Option<&AutomaticRollback> {
+        self.returned().filter(|rollback| !rollback.keeps_site())
     }
 
     /// Returns true while the leader works on the rollback, provided that no later release has taken its place.

@@ -5,7 +5,7 @@ mod trial;
 
 pub use check::{ROUTE_SUBNETS_MAX, RouteProblem};
 use message::{Message, message, warning};
-pub use trial::START_TIME_MS;
+pub use trial::{START_TIME_MS, WARM_UP_MS};
 
 use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
 use crate::wire::Proto;

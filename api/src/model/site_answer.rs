@@ -67,6 +67,12 @@ impl SiteAnswer {
         self.kind != AnswerKind::Untried && !self.fails()
     }
 
+    /// Returns true if the task has sent an HTTP response.
+    #[must_use]
+    pub fn is_response(self) -> bool {
+        matches!(self.kind, AnswerKind::Status | AnswerKind::RedirectLoop)
+    }
+
     /// Returns true for a failure that a program also shows while it starts, by itself or behind a web server.
     #[must_use]
     pub fn may_be_starting(self) -> bool {

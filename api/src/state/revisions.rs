@@ -180,7 +180,10 @@ impl State {
         let mut undone = None;
         let releases = self.applied_releases(service.spec.stack.as_deref()?);
         for release in releases.filter(|release| release.has(&service.spec.name, template)) {
-            if release.returned().is_none() {
+            let is_kept = release.returned().is_none_or(|rollback| {
+                rollback.keeps_site() && rollback.leaves_out(&service.spec.name)
+            });
+            if is_kept {
                 return Some(release.number);
             }
             undone = undone.or(Some(release.number));
@@ -206,6 +209,9 @@ impl State {
         if release.restores.is_some() || !release.watch.allows_rollback() {
             return None;
         }
+        if let Some(served) = self.served_despite_failure(release) {
+            return Some(served);
+        }
         // A user has left the version before an unfinished rollback, and may have replaced its data.
         let earlier = self.applied_releases(&release.stack).take_while(|other| {
             other.restores.is_none()
@@ -215,6 +221,46 @@ impl State {
         first_stable(earlier.filter(|other| {
             other.number < release.number && other.result == ReleaseResult::Succeeded
         }))
+    }
+
+    /// Returns the release that served before this one: the last that has succeeded, or a later one in which only workers failed.
+    #[must_use]
+    pub fn served_before(&self, release: &Release) -> Option<&Release> {
+        self.served_despite_failure(release).or_else(|| {
+            self.applied_releases(&release.stack).find(|other| {
+                other.number < release.number && other.result == ReleaseResult::Succeeded
+            })
+        })
+    }
+
+    fn served_despite_failure(&self, release: &Release) -> Option<&Release> {
+        let number = release.watch.served_before?;
+        self.applied_releases(&release.stack)
+            .find(|other| other.number == number)
+    }
+
+    /// Returns a release with the services that it has left running. Workers that were rolled back alone have their earlier version.
+    #[must_use]
+    pub fn as_served(&self, release: &Release) -> Release {
+        let mut served = release.clone();
+        let Some(rollback) = release.returned().filter(|rollback| rollback.keeps_site()) else {
+            return served;
+        };
+        let target = self
+            .applied_releases(&release.stack)
+            .find(|other| other.number == rollback.to)
+            .or_else(|| self.served_before(release));
+        let Some(target) = target else {
+            return served;
+        };
+        let mut earlier = self.as_served(target).services;
+        earlier.retain(|spec| !rollback.leaves_out(&spec.name));
+        served
+            .services
+            .retain(|spec| rollback.leaves_out(&spec.name));
+        served.services.extend(earlier);
+        served.services.sort_by(|a, b| a.name.cmp(&b.name));
+        served
     }
 
     /// Returns the digests of the project files by which later deploys have replaced those of a template.
@@ -306,6 +352,11 @@ impl State {
             && !crate::is_sabotaged!(RollbackSkipsRelease)
         {
             return Some(current);
+        }
+        if current.restores.is_none()
+            && let Some(served) = self.served_despite_failure(current)
+        {
+            return Some(served);
         }
         let restored = current.restores;
         let mut before = restored.filter(|_| current.result != ReleaseResult::Failed);

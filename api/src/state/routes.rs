@@ -77,14 +77,15 @@ impl State {
     fn is_changed_after_return(&self, release: &Release, back: &AutomaticRollback) -> bool {
         let target = self
             .applied_releases(&release.stack)
-            .find(|other| other.number == back.to);
+            .find(|other| other.number == back.to)
+            .map(|target| self.as_served(target));
         let mut is_changed = false;
         for service in self.services_of_stack(&release.stack) {
             let spec = &service.spec;
             let expected = if back.leaves_out(&spec.name) {
                 Some(release)
             } else {
-                target
+                target.as_ref()
             };
             match service.update.as_ref().map(|update| update.state) {
                 Some(UpdateState::Completed) => {

@@ -34,6 +34,7 @@ pub use rollback::{Rollback, rollback};
 pub use route_ports::unchecked as unchecked_ports;
 pub use routes::{host_port_conflict, notes as route_notes};
 pub use switch::{overtaken, postponed, switch};
+pub use watch::{service_to_measure, update_baseline};
 
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::{guard, lookup, networks, size_limit, validate, volumes};

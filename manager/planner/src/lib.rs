@@ -44,6 +44,7 @@ mod testing;
 pub mod timeline;
 pub mod validate;
 pub mod volumes;
+pub mod watch;
 
 // `manager` includes `testing` too, so that file calls this crate by its name.
 #[cfg(test)]

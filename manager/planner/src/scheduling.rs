@@ -32,8 +32,10 @@ pub fn matters(event: &Event) -> bool {
         Event::Repository(..) | Event::Actor(_) | Event::Work(_) => false,
         Event::Record(key, _, new) => {
             let release = new.as_ref().and_then(|new| Release::of(&new.body));
-            matches!(key.kind, RecordKind::RouteSettings | RecordKind::StackClone)
-                || release.is_some_and(|it| it.result != ReleaseResult::Succeeded)
+            matches!(
+                key.kind,
+                RecordKind::RouteSettings | RecordKind::StackClone | RecordKind::UpdateWatch
+            ) || release.is_some_and(|it| it.result != ReleaseResult::Succeeded)
         }
         Event::Level(..)
         | Event::Volume(..)

@@ -3,11 +3,12 @@
 use crate::dispatch::routes::trial;
 use api::convert::id_bytes;
 use api::model::{
-    AnswerKind, LEVEL_0_6, NodeId, Protocol, Route, Service, ServicePorts, ServiceSpec, SiteAnswer,
-    SiteCheck, Task,
+    AnswerKind, LEVEL_0_6, LEVEL_0_7, NodeId, PageReport, Protocol, Route, Service, ServicePorts,
+    ServiceSpec, SiteCheck, Task,
 };
 use api::proto::{ProbeTaskReply, ProbeTaskRequest, RouteBackend};
 use api::state::State;
+use api::text::printable_within;
 use std::collections::BTreeSet;
 
 /// Longest wait for a page whose answer can't fail a release. The fix of a site that hangs is delayed by this time.
@@ -16,6 +17,8 @@ pub const SHORT_TIMEOUT_MS: u64 = 5_000;
 pub const LONG_TIMEOUT_MS: u64 = 15_000;
 /// Largest number of ports that a release stores in one list.
 const PORTS_MAX: usize = 32;
+/// Longest path of a redirect's target that is stored.
+const PATH_CHARS_MAX: usize = 100;
 
 /// A request to the node of a task.
 pub struct Probe<'a> {
@@ -31,8 +34,8 @@ pub struct Probe<'a> {
 /// The result of one round of probes.
 #[derive(Debug, Clone, Default)]
 pub struct Measurement {
-    /// Routes and ports that were tried, each with its answer in `after`.
-    pub checks: Vec<SiteCheck>,
+    /// Routes and published ports that were tried, without their times.
+    pub pages: Vec<PageReport>,
     pub ports: Vec<ServicePorts>,
     /// A node has given no reply.
     pub is_incomplete: bool,
@@ -61,60 +64,96 @@ fn tcp_ports(spec: &ServiceSpec) -> impl Iterator<Item = api::model::IngressPort
         .filter(|port| port.protocol == Protocol::Tcp)
 }
 
-/// Returns the probes for a stack, with one task of each service. The routes that worked in `known` get more time.
+/// The probes that one service gets.
+pub struct Scope<'a> {
+    pub has_pages: bool,
+    pub has_ports: bool,
+    /// Those of these routes that worked before get the long timeout.
+    pub patient: &'a [SiteCheck],
+}
+
+/// Returns the probes that measure a service before an update.
 #[must_use]
-pub fn probes<'a>(state: &'a State, stack: &'a str, known: &[SiteCheck]) -> Vec<Probe<'a>> {
+pub fn baseline_probes<'a>(state: &'a State, service: &'a Service) -> Vec<Probe<'a>> {
+    let scope = Scope {
+        has_pages: true,
+        has_ports: true,
+        patient: &[],
+    };
+    // The earlier tasks serve while an update waits for an image or a node.
+    let spec = service
+        .specs()
+        .find(|spec| task_to_probe(state, service, spec).is_some());
+    spec.map(|spec| probes(state, service, spec, &scope))
+        .unwrap_or_default()
+}
+
+/// Returns the probes for one ready task of a service that has this configuration. There are none without such a task.
+#[must_use]
+pub fn probes<'a>(
+    state: &'a State,
+    service: &Service,
+    spec: &'a ServiceSpec,
+    scope: &Scope<'_>,
+) -> Vec<Probe<'a>> {
     let mut probes = Vec::new();
-    if state
-        .services_of_stack(stack)
-        .all(|service| checks_of(&service.spec).next().is_none())
-    {
+    if spec.job {
         return probes;
     }
-    for service in state
-        .services_of_stack(stack)
-        .filter(|service| !service.spec.job)
-    {
-        let spec = state.working_spec(service);
-        let Some((task, node)) = task_to_probe(state, service, spec) else {
-            continue;
-        };
-        let ports = ProbeTaskRequest {
-            task: id_bytes(task.id.0),
-            ..ProbeTaskRequest::default()
-        };
+    let Some((task, node)) = task_to_probe(state, service, spec) else {
+        return probes;
+    };
+    if scope.has_pages {
         for route in spec.served_routes() {
-            let has_worked = known
-                .iter()
-                .any(|check| check.url == route.url() && check.before.works());
-            let request = ProbeTaskRequest {
-                request: page_request(state, route, task),
-                timeout_ms: if has_worked {
-                    LONG_TIMEOUT_MS
-                } else {
-                    SHORT_TIMEOUT_MS
-                },
-                ..ports.clone()
-            };
             probes.push(Probe {
                 spec,
                 route: Some(route),
                 node,
-                request,
-                reply: None,
-            });
-        }
-        if spec.template.network_mode.is_default() {
-            probes.push(Probe {
-                spec,
-                route: None,
-                node,
-                request: ports,
+                request: page_probe(state, route, task, scope),
                 reply: None,
             });
         }
     }
+    if scope.has_ports && spec.template.network_mode.is_default() {
+        let request = ProbeTaskRequest {
+            task: id_bytes(task.id.0),
+            ..ProbeTaskRequest::default()
+        };
+        probes.push(Probe {
+            spec,
+            route: None,
+            node,
+            request,
+            reply: None,
+        });
+    }
     probes
+}
+
+fn page_probe(state: &State, route: &Route, task: &Task, scope: &Scope<'_>) -> ProbeTaskRequest {
+    let url = route.url();
+    let has_worked = scope
+        .patient
+        .iter()
+        .any(|check| check.url == url && check.before.works());
+    let other_paths = state
+        .routes()
+        .map(|(other, _)| other)
+        .filter(|other| other.host == route.host && other.path.len() > route.path.len())
+        .map(|other| other.path.clone());
+    ProbeTaskRequest {
+        task: id_bytes(task.id.0),
+        request: page_request(state, route, task),
+        timeout_ms: if has_worked {
+            LONG_TIMEOUT_MS
+        } else {
+            SHORT_TIMEOUT_MS
+        },
+        route_path: route.path.clone(),
+        strips_path: route.strip_path,
+        other_paths: other_paths.collect(),
+        follows_redirects: state.level() >= LEVEL_0_7,
+    }
 }
 
 /// Returns the ready task with a configuration that has had the most time to start, and its node.
@@ -156,19 +195,22 @@ impl Measurement {
             match (probe.reply, probe.route) {
                 (None, _) => measured.is_incomplete = true,
                 (Some(reply), None) => measured.add_ports(probe.spec, &reply),
-                (Some(reply), Some(route)) => {
-                    let after = reply
-                        .answer
-                        .and_then(|answer| answer.try_into().ok())
-                        .unwrap_or_default();
-                    measured.checks.push(SiteCheck {
-                        after,
-                        ..check(probe.spec, route.url(), 0)
-                    });
-                }
+                (Some(reply), Some(route)) => measured.add_page(probe.spec, route, reply),
             }
         }
         measured
+    }
+
+    fn add_page(&mut self, spec: &ServiceSpec, route: &Route, reply: ProbeTaskReply) {
+        let answer = reply.answer.and_then(|answer| answer.try_into().ok());
+        self.pages.push(PageReport {
+            service: spec.name.clone(),
+            url: route.url(),
+            target_port: route.port,
+            answer: answer.unwrap_or_default(),
+            redirected_to: printable_within(&reply.redirected_to, PATH_CHARS_MAX),
+            ..PageReport::default()
+        });
     }
 
     fn add_ports(&mut self, spec: &ServiceSpec, reply: &ProbeTaskReply) {
@@ -178,9 +220,12 @@ impl Measurement {
             } else {
                 AnswerKind::Closed
             };
-            self.checks.push(SiteCheck {
-                after: kind.into(),
-                ..check(spec, String::new(), port.published)
+            self.pages.push(PageReport {
+                service: spec.name.clone(),
+                port: port.published,
+                target_port: port.target,
+                answer: kind.into(),
+                ..PageReport::default()
             });
         }
         self.ports.push(ServicePorts {
@@ -188,13 +233,6 @@ impl Measurement {
             open: first_ports(&reply.open_ports),
             loopback: first_ports(&reply.loopback_ports),
         });
-    }
-
-    /// Returns the answer at the address of a check.
-    #[must_use]
-    pub fn answer(&self, check: &SiteCheck) -> SiteAnswer {
-        let found = self.checks.iter().find(|own| own.is_at(check));
-        found.map(|own| own.after).unwrap_or_default()
     }
 }
 

@@ -133,7 +133,11 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
     let live = checks
         .iter()
         .filter(|check| !check.url.is_empty() && check.after.works());
-    let staying = release.rollback.iter().flat_map(|back| &back.stays);
+    let staying = release.services.iter().filter(|spec| {
+        release
+            .returned()
+            .is_some_and(|rollback| rollback.leaves_out(&spec.name))
+    });
     ReleaseRow {
         number: release.number,
         at: stored.meta.created_at.0,
@@ -160,7 +164,7 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         live_urls: live.map(|check| check.url.clone()).collect(),
         is_site_failing: checks.iter().any(|check| check.after.fails()),
         suspects,
-        staying: staying.map(|staying| staying.service.clone()).collect(),
+        staying: staying.map(|spec| spec.name.clone()).collect(),
     }
 }
 
@@ -274,7 +278,8 @@ pub async fn rollback(
         rollback.ran = Some(ran);
         rollback.data = Some(data);
     }
-    let specs = Vec::from_iter(&rollback.target(&revived)?.services);
+    let target = rollback.target(&revived)?;
+    let specs = Vec::from_iter(&target.services);
     let masked = |refusal| without_cause(control, &request.stack, refusal);
     let checked =
         super::route_ports::check_route_ports(control, &specs, Some(&request.stack)).await;
@@ -292,7 +297,7 @@ pub async fn rollback(
     let plan = |state: &State, at| {
         let (revival, revived) = revive(state)?;
         let state = &revived;
-        let target = rollback.target(state)?;
+        let target = &rollback.target(state)?;
         if control.principal.is_deployer() {
             tokens::admit_rollback(state, target, &with_options)?;
         }

@@ -1,6 +1,7 @@
 //! Services: list, create, update, scale, roll back, remove.
 
 use super::{Change, Control, images, sources};
+use crate::leader::site::measure;
 use api::model::{LEVEL_0_2, Reason, Service, StackService, Timestamp, UpdateState, UpdateStatus};
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
@@ -11,6 +12,7 @@ use planner::findings::health::Severities;
 use planner::lookup::task_ids;
 use planner::refusal::Refusal;
 use planner::services::scaling;
+use planner::site::{Measurement, baseline_probes};
 use planner::{deploy, lookup, shortage};
 use rpc::now;
 use scheduler::releases::progress;
@@ -118,12 +120,28 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
     let name = service.spec.name.clone();
     super::route_ports::check_route_ports(control, &[&service.spec], None).await?;
     let pins = images::resolve(control, vec![&service.spec]).await;
+    let plan = |state: &State, at| {
+        check_client_level(state, &name, request.level)?;
+        let mut service = service.clone();
+        pins.apply(state, &mut service.spec);
+        deploy::single(state, &service, request.at_revision, at, rand::random)
+    };
+
+    // Only a change that replaces tasks waits for the probes of its baseline.
+    let mut measured = Measurement::default();
+    let before = control.local.handle.read(State::clone);
+    if request.at_revision.is_some()
+        && let Ok(ops) = plan(&before, now())
+        && let Some(old) = deploy::service_to_measure(&before, &ops)
+    {
+        measured = measure(control, &before, baseline_probes(&before, old)).await;
+    }
+    drop(before);
+
     control
         .change(|state, at| {
-            check_client_level(state, &name, request.level)?;
-            let mut service = service.clone();
-            pins.apply(state, &mut service.spec);
-            let ops = deploy::single(state, &service, request.at_revision, at, rand::random)?;
+            let mut ops = plan(state, at)?;
+            ops.extend(deploy::update_baseline(state, &ops, &measured, at));
             Ok(Change { ops, answer: () })
         })
         .await?;

@@ -35,6 +35,7 @@ pub(super) fn describe(
         | RecordKind::KeptPolicy
         | RecordKind::RemovedStack
         | RecordKind::Timeline
+        | RecordKind::UpdateWatch
         | RecordKind::DataChange
         | RecordKind::KeptCopy => None,
         RecordKind::Release => return release(content(old), content(new)?),
@@ -50,10 +51,18 @@ pub(super) fn describe(
 
 fn release(old: Option<&Release>, new: &Release) -> Option<ClusterEvent> {
     let (action, detail) = match (old, new.restores) {
-        (Some(old), _) if old.returned().is_none() && new.returned().is_some() => (
-            "returned",
-            format!("the stack returns to release {}", new.returned()?.to),
-        ),
+        (Some(old), _) if old.returned().is_none() && new.returned().is_some() => {
+            let rollback = new.returned()?;
+            let subject = if rollback.keeps_site() {
+                rollback.only.join(", ")
+            } else {
+                "the stack".to_owned()
+            };
+            (
+                "returned",
+                format!("{subject} returns to release {}", rollback.to),
+            )
+        }
         (Some(old), _) if old.result == new.result => return None,
         (Some(_), _) => (new.result.as_str(), new.reason.to_string()),
         (None, Some(number)) => ("started", format!("rollback to release {number}")),

@@ -12,7 +12,6 @@ pub(crate) mod early_images;
 pub mod moves;
 pub mod releases;
 pub mod restores;
-mod route_watch;
 mod runner;
 mod site_watch;
 pub(crate) mod sources;

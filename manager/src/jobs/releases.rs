@@ -4,12 +4,12 @@ use super::Work;
 use super::spares::pull_image;
 use crate::leader::Leader;
 use crate::leader::route_trials::try_all;
-use api::model::{Record, RecordContent, RecordKind, Release, ReleaseResult, TaskId, Timestamp};
+use api::model::{Record, RecordContent, RecordKind, Release, TaskId, Timestamp};
 use api::proto::FlushArchiveRequest;
 use api::state::{Event, State};
 use planner::backup::Backup;
 use planner::jobs::agenda::History;
-use planner::jobs::failure::{Cause, Failure, Outcome};
+use planner::jobs::failure::{Failure, Outcome};
 use planner::refusal::Refusal;
 use planner::release::restore_point::Point;
 use planner::release::{Job, Report, Switch, routes};
@@ -22,8 +22,6 @@ use std::time::Duration;
 
 /// Longest wait for the report that a task has ended during a backup.
 const END_BOUND: Duration = Duration::from_secs(5);
-/// Longest time of one wait for tasks whose routes can be tried.
-const READY_BOUND: Duration = Duration::from_secs(60);
 /// Longest wait for the upload of a database's log.
 const FLUSH_BOUND: Duration = Duration::from_secs(5);
 
@@ -34,13 +32,7 @@ impl Work for Job {
         matches!(event, Event::Record(key, _, new) if key.kind == RecordKind::Release && (is_used || new.as_deref().is_none_or(has_step)))
     }
 
-    async fn perform(&self, leader: &Leader, mut state: State, _: History) -> Outcome {
-        if self.step == Step::TryRoutes {
-            leader
-                .wait_until(READY_BOUND, |state| can_try_routes(state, self))
-                .await;
-            state = leader.local.handle.read(State::clone);
-        }
+    async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
         let record = state
             .record::<Release>(&self.release)
             .ok_or_else(Failure::outdated)?;
@@ -67,10 +59,6 @@ impl Work for Job {
 
         match report {
             Report::Failed(failure) => Err(failure),
-            // The routes of a failed release are tried less often.
-            Report::Tried(_) if release.result != ReleaseResult::Deploying => {
-                Err(Failure::new(Cause::Other, "a route doesn't answer"))
-            }
             _ => Ok(()),
         }
     }
@@ -88,13 +76,8 @@ impl Work for Switch {
     }
 }
 
-fn can_try_routes(state: &State, job: &Job) -> bool {
-    let record = state.record::<Release>(&job.release);
-    record.is_none_or(|record| !routes::awaits_tasks(state, record.content, rpc::now()))
-}
-
 async fn try_routes<'a>(leader: &Leader, state: &'a State, release: &'a Release) -> Report<'a> {
-    let mut checks = routes::due(state, release, rpc::now());
+    let mut checks = routes::due(state, release);
     let wanted: Vec<_> = checks
         .iter()
         .map(|check| (check.service, check.template, check.route))

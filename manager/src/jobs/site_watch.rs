@@ -1,95 +1,94 @@
-//! Probes the site of a release, and reads its real requests. [`planner::release::watch`] judges the results.
+//! Probes the site during an update, and reads its real requests. [`planner::watch`] decides when, and what is stored.
 
 use super::Work;
 use crate::leader::Leader;
 use crate::leader::site::{RequestLog, measure};
-use api::model::{RecordContent, RecordKind, Release, ReleaseResult};
+use api::model::{RecordContent, RecordKind, Release};
 use api::proto::RouteRequest;
 use api::state::{Event, State};
 use planner::jobs::agenda::History;
 use planner::jobs::failure::Outcome;
-use planner::release::watch::{Job, Watcher, is_watched};
+use planner::watch::{Job, Watcher, is_watched};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Pause between two looks at the release's services, and the same for a release that only waits for a node.
-const TICK: Duration = Duration::from_millis(100);
-const IDLE_TICK: Duration = Duration::from_secs(2);
-/// Pause between two readings of the proxies' logs.
-const READ_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause between two readings of the state.
+const TICK: Duration = Duration::from_millis(50);
+/// The same for a release that has failed, and may wait for days.
+const FAILED_TICK: Duration = Duration::from_secs(1);
+
+/// The positions in the proxies' logs, by service.
+type Logs = BTreeMap<String, RequestLog>;
 
 impl Work for Job {
     fn matters(event: &Event, is_used: bool) -> bool {
-        let Event::Record(key, _, new) = event else {
-            return false;
-        };
-        let release = new.as_ref().and_then(|record| Release::of(&record.body));
-        key.kind == RecordKind::Release && (is_used || release.is_some_and(is_watched))
+        match event {
+            Event::Record(key, _, new) if key.kind == RecordKind::Release => {
+                let release = new.as_ref().and_then(|record| Release::of(&record.body));
+                is_used || release.is_some_and(is_watched)
+            }
+            Event::Record(key, ..) => key.kind == RecordKind::UpdateWatch,
+            Event::Level(..) => true,
+            _ => false,
+        }
     }
 
-    async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
+    async fn perform(&self, leader: &Leader, first: State, _: History) -> Outcome {
         let mut watcher = Watcher::default();
-        let mut logs = BTreeMap::new();
-        let mut next_read = Instant::now();
-        let result = loop {
+        let mut logs = Logs::new();
+        if let Some(watched) = self.watched(&first, rpc::now()) {
+            let services = watched.visited_services();
+            let earlier = read_requests(leader, &first, &services, &mut logs).await;
+            watcher.note_requests(&watched, earlier);
+        }
+        drop(first);
+
+        loop {
             let state = leader.local.handle.read(State::clone);
-            let Some(release) = self.release(&state) else {
+            let Some(watched) = self.watched(&state, rpc::now()) else {
                 return Ok(());
             };
-            let mut measured = None;
-            if watcher.is_probe_due(&state, release, rpc::now()) {
-                measured = Some(
-                    measure(
-                        leader,
-                        &state,
-                        &release.stack,
-                        watcher.patient_checks(release),
-                    )
-                    .await,
-                );
-            }
-            // The requests come first, because the probes decide only whether later ones count.
-            let is_deploying = release.result == ReleaseResult::Deploying;
-            if is_deploying && (measured.is_some() || Instant::now() >= next_read) {
-                next_read = Instant::now() + READ_INTERVAL;
-                let requests = read_requests(leader, &state, release, &mut logs).await;
-                if let Some(failure) = watcher.note_requests(&state, release, requests, rpc::now())
-                {
-                    break failure;
+            let Some(probes) = watcher.begin_round(&watched) else {
+                let pause = if watched.has_failed() {
+                    FAILED_TICK
+                } else {
+                    TICK
+                };
+                tokio::time::sleep(pause).await;
+                continue;
+            };
+            let measured = measure(leader, &state, probes).await;
+            let services = watched.visited_services();
+            let requests = read_requests(leader, &state, &services, &mut logs).await;
+
+            // A probe may have taken many seconds.
+            let state = leader.local.handle.read(State::clone);
+            let Some(watched) = self.watched(&state, rpc::now()) else {
+                return Ok(());
+            };
+            watcher.note_requests(&watched, requests);
+            if let Some(report) = watcher.end_round(watched, measured) {
+                let store = |state: &State, now| self.store(state, report.clone(), now);
+                // The watcher has the requests from before the update, so it must outlast a failed write.
+                if let Err(error) = leader.commit(store).await {
+                    tracing::info!("the report of an update's probes was not stored: {error}");
                 }
             }
-            if let Some(measured) = measured
-                && let Some(result) = watcher.note_probes(&state, release, &measured, rpc::now())
-            {
-                break result;
-            }
-            tokio::time::sleep(if is_deploying || release.is_returning() {
-                TICK
-            } else {
-                IDLE_TICK
-            })
-            .await;
-        };
-        Ok(leader
-            .commit(|state, now| self.complete(state, result.clone(), now))
-            .await?)
+            tokio::time::sleep(TICK).await;
+        }
     }
 }
 
 async fn read_requests(
     leader: &Leader,
     state: &State,
-    release: &Release,
-    logs: &mut BTreeMap<String, RequestLog>,
+    services: &[&str],
+    logs: &mut Logs,
 ) -> Vec<RouteRequest> {
     let mut requests = Vec::new();
-    for spec in release
-        .services
-        .iter()
-        .filter(|spec| !spec.routes.is_empty())
-    {
-        let log = logs.entry(spec.name.clone()).or_default();
-        requests.extend(log.read(leader, state, &spec.name).await);
+    for service in services {
+        let log = logs.entry((*service).to_owned()).or_default();
+        requests.extend(log.read(leader, state, service).await);
     }
     requests
 }

@@ -2,11 +2,10 @@
 
 use super::Leader;
 use super::proxies::{agent, in_time};
-use api::model::{NodeId, NodeState, SiteCheck};
+use api::model::{NodeId, NodeState};
 use api::proto::{ProbeTaskReply, ProxyLogRequest, RouteRequest};
 use api::state::State;
 use futures_util::future::join_all;
-use planner::jobs::route_watch::REQUESTS_MAX;
 use planner::proxies::serving_nodes;
 use planner::site::{self, Measurement, Probe};
 use std::collections::BTreeMap;
@@ -16,21 +15,25 @@ use std::time::Duration;
 const REPLY_MS: u64 = 3_000;
 /// Largest number of probes at a time.
 const PROBES_MAX: usize = 32;
+/// Number of the latest requests to a service that one reading takes from each proxy.
+const REQUESTS_MAX: u32 = 500;
 
 /// Returns the answers of a stack before a change.
 pub(crate) async fn measure_before(leader: &Leader, stack: &str) -> Measurement {
     let state = leader.local.handle.read(State::clone);
-    measure(leader, &state, stack, &[]).await
+    let probes = state
+        .services_of_stack(stack)
+        .flat_map(|service| site::baseline_probes(&state, service))
+        .collect();
+    measure(leader, &state, probes).await
 }
 
-/// Sends one round of probes. `known` has the answers before the release.
+/// Sends one round of probes.
 pub(crate) async fn measure(
     leader: &Leader,
     state: &State,
-    stack: &str,
-    known: &[SiteCheck],
+    mut probes: Vec<Probe<'_>>,
 ) -> Measurement {
-    let mut probes = site::probes(state, stack, known);
     for batch in probes.chunks_mut(PROBES_MAX) {
         let replies = join_all(batch.iter().map(|probe| send(leader, state, probe))).await;
         for (probe, reply) in batch.iter_mut().zip(replies) {
@@ -67,7 +70,7 @@ impl RequestLog {
             let request = ProxyLogRequest {
                 target: service.to_owned(),
                 after: self.positions.get(&node.id).copied(),
-                tail: Some(REQUESTS_MAX as u32),
+                tail: Some(REQUESTS_MAX),
                 filter: None,
             };
             async move { in_time(agent(leader, node).read_proxy_log(request)).await }

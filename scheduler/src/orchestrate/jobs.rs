@@ -4,9 +4,9 @@
 
 use super::plan::Plan;
 use super::restart::{self, Restart, TaskEnd};
-use super::rollout::Failure;
-use super::update::reason;
+use super::rollout::Pause;
 use super::{scheduled, slot};
+use crate::slot_status::failure_reason;
 use crate::view::{Condition, ServiceTasks, Slot};
 use api::model::{FailureCause, RELEASE_PATIENCE_MS, Service, TaskState, Timestamp};
 use api::state::State;
@@ -80,7 +80,7 @@ pub(super) fn halted<'v, 'a>(state: &'a State, job: ServiceTasks<'v, 'a>) -> Pla
 }
 
 /// Returns the failure of a job that other services wait for.
-pub(super) fn failure(plan: &Plan<'_, '_>, now: Timestamp) -> Option<Failure> {
+pub(super) fn failure(plan: &Plan<'_, '_>, now: Timestamp) -> Option<Pause> {
     let job: &Service = plan.service.service;
     if !job.spec.job || job.spec.schedule.is_some() {
         return None;
@@ -95,7 +95,7 @@ fn slot_failure(
     job: &Service,
     slot: &Slot<'_, '_>,
     now: Timestamp,
-) -> Option<Failure> {
+) -> Option<Pause> {
     let own = || slot.tasks.iter().filter(|t| t.is_current).map(|t| t.task);
     let mut tried = own().filter(|task| task.status.state >= TaskState::Starting);
     let last = tried.next()?;
@@ -111,8 +111,8 @@ fn slot_failure(
         }
         _ => return None,
     };
-    Some(Failure {
-        reason: reason(last),
+    Some(Pause {
+        reason: failure_reason(last),
         cause: FailureCause::Job,
         is_final,
     })

@@ -8,6 +8,7 @@ mod global;
 mod history;
 mod jobs;
 mod plan;
+mod replacement;
 mod replicated;
 mod restart;
 mod revision;
@@ -22,20 +23,25 @@ mod successor;
 mod teardown;
 mod update;
 
+use crate::releases::Verdicts;
 use crate::view::{ClusterView, ServiceTasks};
 use api::model::{ClusterSpec, ServiceMode, Timestamp};
 pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
-pub use rollback::{fail_update, rollback};
-pub(crate) use rollout::waits_for_failure;
+pub use rollback::rollback;
+pub(crate) use rollout::{ended_watches, waits_for_failure};
 pub use runs::run_now;
 pub(crate) use slot::ended_for_good;
 pub(crate) use teardown::{finished_stacks, removal};
-pub(crate) use update::{Placed, reason, starts_first};
+pub(crate) use update::{Placed, starts_first, update_policy};
 
 /// Plans all services.
-pub(crate) fn plans<'v, 'a>(view: &'v ClusterView<'a>, now: Timestamp) -> Vec<Plan<'v, 'a>> {
+pub(crate) fn plans<'v, 'a>(
+    view: &'v ClusterView<'a>,
+    verdicts: &Verdicts<'_>,
+    now: Timestamp,
+) -> Vec<Plan<'v, 'a>> {
     view.services()
-        .map(|service| plan(view, service, now))
+        .map(|service| plan(view, service, verdicts, now))
         .collect()
 }
 
@@ -43,6 +49,7 @@ pub(crate) fn plans<'v, 'a>(view: &'v ClusterView<'a>, now: Timestamp) -> Vec<Pl
 pub(crate) fn plan<'v, 'a>(
     view: &'v ClusterView<'a>,
     service: ServiceTasks<'v, 'a>,
+    verdicts: &Verdicts<'_>,
     now: Timestamp,
 ) -> Plan<'v, 'a> {
     if stopped::keeps_slots(service.service) {
@@ -63,7 +70,7 @@ pub(crate) fn plan<'v, 'a>(
         }
         None => plan_mode(view, service, history, now),
     };
-    rollout::advance(view.state, &mut plan, now);
+    rollout::advance(&mut plan, verdicts, now);
     plan
 }
 

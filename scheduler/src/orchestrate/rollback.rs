@@ -1,7 +1,7 @@
 //! Return of a service to the configuration before its last update.
 
 use crate::{access_rules, allocate};
-use api::model::{FailureCause, Service, ServiceSpec, Timestamp, UpdateState, UpdateStatus};
+use api::model::{Service, ServiceSpec, UpdateStatus};
 use api::state::{Op, State};
 
 /// Like [`rollback`], but routes and ports keep their current guards and certificates.
@@ -21,9 +21,10 @@ pub(super) fn automatic_rollback(
 /// scripts roll back after each failed deploy.
 fn rollback_spec<'a>(state: &State, service: &'a Service) -> Option<&'a ServiceSpec> {
     let previous = service.previous.as_deref()?;
-    let undone = state
-        .unproven(service)
-        .filter(|release| release.returned().is_some());
+    let undone = state.unproven(service).filter(|release| {
+        let rollback = release.returned();
+        rollback.is_some_and(|rollback| !rollback.leaves_out(&previous.name))
+    });
     let is_of_failure = undone.is_some_and(|release| {
         release.watch.changed.contains(&previous.name)
             && release.has(&previous.name, &previous.template)
@@ -95,36 +96,4 @@ pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Resul
         at_revision: service.meta.revision,
         update: Some(update),
     })
-}
-
-/// Returns the change that ends an update whose tasks run, but don't work. The service returns to its previous configuration,
-/// unless the new tasks may have changed its data.
-#[must_use]
-pub fn fail_update(state: &State, service: &Service, reason: &str, now: Timestamp) -> Option<Op> {
-    let open = service
-        .update
-        .as_ref()
-        .filter(|it| it.state == UpdateState::Updating)?;
-    let status = |state, started_at| UpdateStatus {
-        state,
-        started_at,
-        message: reason.into(),
-        cause: FailureCause::Requests,
-        ..UpdateStatus::default()
-    };
-    let rollback = automatic_rollback(state, service, status(UpdateState::RollingBack, now)).ok();
-    Some(
-        rollback
-            .filter(|_| service.may_return_all())
-            .unwrap_or_else(|| Op::UpdateService {
-                id: service.id,
-                spec: Box::new(service.spec.clone()),
-                vips: service.vips.clone(),
-                at_revision: service.meta.revision,
-                update: Some(UpdateStatus {
-                    is_final: true,
-                    ..status(UpdateState::Paused, open.started_at)
-                }),
-            }),
-    )
 }

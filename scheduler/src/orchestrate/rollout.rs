@@ -1,40 +1,45 @@
-//! Decides whether a service's update goes on, and records that in its status.
+//! Applies the verdict on a service's update, by its `failure_action`, and records the result in its status.
 //!
 //! ```text
-//! running ─┬─ all slots are replaced and watched ─────────► complete
+//! running ─┬─ all slots are replaced, and the update has passed ─► complete
 //!          ├─ a failure ─────────────────────► paused ──────► running, if the tasks recover and the failure isn't final
 //!          ├─ a failure, with failure_action: rollback ───► undone: a rollback runs, and can only be paused
 //!          └─ a failure of a rebalance ───────────────────► stopped
 //! ```
 //!
-//! A rebalance is an update without a new configuration.
+//! The verdict is that of the service's release, or else of the service alone; see [`Standing`]. A rebalance is an update without a
+//! new configuration.
 
-use super::plan::{Plan, TaskRequest};
+use super::plan::Plan;
 use super::rollback::automatic_rollback;
-use super::update::{Progress, policy, progress, reason};
-use super::{dependencies, jobs};
+use super::update::update_policy;
+use super::{dependencies, jobs, replacement};
+use crate::judge::{Evidence, Extent, Failure, SlotObservation, SlotState, Verdict, observe};
+use crate::releases::{Standing, Verdicts};
 use crate::view::is_live;
 use api::message;
 use api::model::{
-    FailureAction, FailureCause, LEVEL_0_3, Message, Reason, Service, TaskMove, TaskState,
-    Timestamp, UpdateState, UpdateStatus,
+    FailureAction, FailureCause, LEVEL_0_3, Message, Reason, Service, TaskState, Timestamp,
+    UpdateState, UpdateStatus, UpdateWatch,
 };
 use api::state::{Op, State};
 
 /// State of an update or a rollback, as one pass finds it.
 enum Rollout {
     Running,
+    /// No further task is replaced, because the release decides what follows.
+    Held,
     Complete,
     /// No further task is replaced.
-    Paused(Failure),
+    Paused(Pause),
     /// The service returns to its previous configuration.
-    Undone(Failure),
+    Undone(Pause),
     /// A rebalance ends early, for this reason. The configuration is not at fault.
     Stopped(Message),
 }
 
 /// Reason to pause an update.
-pub(super) struct Failure {
+pub(super) struct Pause {
     pub reason: Message,
     pub cause: FailureCause,
     /// True if the configuration is not tried again.
@@ -42,10 +47,10 @@ pub(super) struct Failure {
 }
 
 /// Returns the failure of a service that the update waits for.
-fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
+fn dependency_failure(state: &State, service: &Service) -> Option<Pause> {
     let name = &dependencies::awaited(state, service)?.service;
     state.service_by_name(name)?.paused()?;
-    Some(Failure {
+    Some(Pause {
         reason: message!("it waits for service {name}, which has failed"),
         cause: FailureCause::Dependency,
         is_final: false,
@@ -54,7 +59,7 @@ fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
 
 /// Returns a reason to pause an update whose service needs no task now, as after scaling to 0, if its new tasks have not worked.
 /// Its completion would drop the last revision that did.
-fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
+fn interruption(plan: &Plan<'_, '_>) -> Option<Pause> {
     let service = plan.service.service;
     if service.proven.is_none() || plan.state.desired_tasks(service) > 0 {
         return None;
@@ -72,9 +77,12 @@ fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
         }
         None => "its tasks were stopped before a new one had worked".into(),
     };
-    Some(Failure {
+    Some(Pause {
         reason,
-        cause: service.paused().map(|it| it.cause).unwrap_or_default(),
+        cause: service
+            .paused()
+            .map(|paused| paused.cause)
+            .unwrap_or_default(),
         is_final: false,
     })
 }
@@ -84,95 +92,149 @@ pub(crate) fn waits_for_failure(state: &State, service: &Service) -> bool {
     dependency_failure(state, service).is_some()
 }
 
+/// Returns the removal of each baseline whose update has a result.
+pub(crate) fn ended_watches(state: &State) -> Vec<Op> {
+    state
+        .records::<UpdateWatch>()
+        .filter(|stored| {
+            let service = state.service_by_name(stored.name);
+            service.is_none_or(|service| observe::update_watch(state, service).is_none())
+        })
+        .map(|stored| Op::remove_record::<UpdateWatch>(stored.name))
+        .collect()
+}
+
 /// Records the progress, failures and rollbacks of a service's update. Only one that runs replaces further tasks.
-pub(super) fn advance(state: &State, plan: &mut Plan<'_, '_>, now: Timestamp) {
+pub(super) fn advance(plan: &mut Plan<'_, '_>, verdicts: &Verdicts<'_>, now: Timestamp) {
     let service: &Service = plan.service.service;
-    if service.is_halted() || state.removed_stack(service).is_some() {
+    if service.is_halted() || plan.state.removed_stack(service).is_some() {
         plan.update.outdated.clear();
         return;
     }
-    let known = service.update.as_ref().filter(|it| !it.state.has_ended());
-    let of_job = jobs::failure(plan, now);
-    if known.is_none() && !plan.update.has_outdated() && of_job.is_none() {
+    let open = service
+        .update
+        .as_ref()
+        .filter(|update| !update.state.has_ended());
+    let job_failure = jobs::failure(plan, now);
+    if open.is_none() && !plan.update.has_outdated() && job_failure.is_none() {
         return;
     }
-    let status = known.cloned().unwrap_or_else(|| UpdateStatus {
+    let status = open.cloned().unwrap_or_else(|| UpdateStatus {
         started_at: service.meta.updated_at,
         ..UpdateStatus::default()
     });
-    let rollout = assess(plan, &status, of_job, now);
-    let is_rollback = status.state.is_rollback();
-    let by_direction = |forward, back| if is_rollback { back } else { forward };
-    let pause = |failure: Failure| UpdateStatus {
-        state: by_direction(UpdateState::Paused, UpdateState::RollbackPaused),
-        message: failure.reason,
-        cause: failure.cause,
-        is_final: failure.is_final,
-        ..status.clone()
+
+    let rollout = if service.spec.job {
+        assess_job(plan, &status, job_failure)
+    } else {
+        assess(plan, &status, verdicts, now)
     };
     if !matches!(rollout, Rollout::Running) {
         plan.update.outdated.clear();
     }
-    let next = match rollout {
-        Rollout::Running => going_on(
-            plan,
-            &status,
-            by_direction(UpdateState::Updating, UpdateState::RollingBack),
-        ),
-        Rollout::Complete => going_on(
-            plan,
-            &status,
-            by_direction(UpdateState::Completed, UpdateState::RolledBack),
-        ),
-        Rollout::Paused(failure) => {
-            if failure.is_final {
+    let Some(mut next) = next_status(plan, &status, rollout, now) else {
+        return;
+    };
+    if next == status && open.is_some() {
+        return;
+    }
+    if next.state.has_ended() {
+        next.ended_at = now;
+        next.moves.clear();
+    }
+    plan.ops.push(Op::UpdateService {
+        id: service.id,
+        spec: Box::new(service.spec.clone()),
+        vips: service.vips.clone(),
+        at_revision: service.meta.revision,
+        update: Some(next),
+    });
+}
+
+/// Returns the status that follows from a rollout. `None` if the status stays, or the plan rolls the service back instead.
+fn next_status(
+    plan: &mut Plan<'_, '_>,
+    status: &UpdateStatus,
+    rollout: Rollout,
+    now: Timestamp,
+) -> Option<UpdateStatus> {
+    let is_rollback = status.state.is_rollback();
+    let state = match rollout {
+        Rollout::Held => return None,
+        Rollout::Running if is_rollback => UpdateState::RollingBack,
+        Rollout::Running => UpdateState::Updating,
+        Rollout::Complete if is_rollback => UpdateState::RolledBack,
+        Rollout::Complete => UpdateState::Completed,
+        Rollout::Paused(pause) => {
+            if pause.is_final {
                 plan.requests.clear();
             }
-            pause(failure)
+            return Some(paused(status, pause));
         }
-        Rollout::Undone(failure) => {
-            let rolling_back = UpdateStatus {
-                state: UpdateState::RollingBack,
-                started_at: now,
-                message: failure.reason.clone(),
-                cause: failure.cause,
-                ..UpdateStatus::default()
-            };
-            match automatic_rollback(state, service, rolling_back) {
-                Ok(op) => {
-                    plan.requests.clear();
-                    return plan.ops.push(op);
-                }
-                Err(problem) => pause(Failure {
-                    reason: failure
-                        .reason
-                        .joined("; ", format!("it can't be rolled back: {problem}")),
-                    ..failure
-                }),
-            }
+        Rollout::Undone(pause) => return undo(plan, status, pause, now),
+        Rollout::Stopped(reason) => {
+            return Some(UpdateStatus {
+                state: UpdateState::Completed,
+                message: Reason::RebalanceStopped.with(reason.after(": ")),
+                ..status.clone()
+            });
         }
-        Rollout::Stopped(reason) => UpdateStatus {
-            state: UpdateState::Completed,
-            message: Reason::RebalanceStopped.with(reason.after(": ")),
-            ..status.clone()
-        },
     };
-    if next != status || known.is_none() {
-        let (ended_at, moves) = match next.state.has_ended() {
-            true => (now, Vec::new()),
-            false => (Timestamp::default(), status.moves),
-        };
-        plan.ops.push(Op::UpdateService {
-            id: service.id,
-            spec: Box::new(service.spec.clone()),
-            vips: service.vips.clone(),
-            at_revision: service.meta.revision,
-            update: Some(UpdateStatus {
-                ended_at,
-                moves,
-                ..next
-            }),
-        });
+    Some(going_on(plan, status, state))
+}
+
+fn paused(status: &UpdateStatus, pause: Pause) -> UpdateStatus {
+    UpdateStatus {
+        state: if status.state.is_rollback() {
+            UpdateState::RollbackPaused
+        } else {
+            UpdateState::Paused
+        },
+        message: pause.reason,
+        cause: pause.cause,
+        is_final: pause.is_final,
+        ..status.clone()
+    }
+}
+
+/// Plans the rollback of a service. Returns a paused status if that is impossible.
+fn undo(
+    plan: &mut Plan<'_, '_>,
+    status: &UpdateStatus,
+    mut pause: Pause,
+    now: Timestamp,
+) -> Option<UpdateStatus> {
+    let rolling_back = UpdateStatus {
+        state: UpdateState::RollingBack,
+        started_at: now,
+        message: pause.reason.clone(),
+        cause: pause.cause,
+        ..UpdateStatus::default()
+    };
+    match automatic_rollback(plan.state, plan.service.service, rolling_back) {
+        Ok(op) => {
+            plan.requests.clear();
+            plan.ops.push(op);
+            None
+        }
+        Err(problem) => {
+            let problem = format!("it can't be rolled back: {problem}");
+            pause.reason = pause.reason.joined("; ", problem);
+            Some(paused(status, pause))
+        }
+    }
+}
+
+/// Returns the state of a job's update. It is complete once the new tasks have nodes: a release waits for the job itself.
+fn assess_job(plan: &Plan<'_, '_>, status: &UpdateStatus, failure: Option<Pause>) -> Rollout {
+    if let Some(mut pause) = failure.or_else(|| held_up(plan)) {
+        pause.is_final &= plan.state.level() >= LEVEL_0_3;
+        return Rollout::Paused(pause);
+    }
+    if replacement::is_finished(plan, status.started_at) {
+        Rollout::Complete
+    } else {
+        Rollout::Running
     }
 }
 
@@ -180,92 +242,184 @@ pub(super) fn advance(state: &State, plan: &mut Plan<'_, '_>, now: Timestamp) {
 fn assess(
     plan: &mut Plan<'_, '_>,
     status: &UpdateStatus,
-    of_job: Option<Failure>,
+    verdicts: &Verdicts<'_>,
     now: Timestamp,
 ) -> Rollout {
-    let (state, service) = (plan.state, plan.service.service);
-    let policy = policy(service);
-    let progress = progress(plan, policy, status.started_at, now);
-    plan.update.in_progress = plan.update.in_progress.saturating_add(progress.delayed);
-    if let Some(at) = progress.next {
-        plan.wake_at(at);
-    }
-    let allowed = u64::from(policy.max_failure_permille) * progress.slots as u64;
-    let is_too_many = progress.failures.len() as u64 * 1000 > allowed;
-    let of_tasks = progress.fatal.or(progress.failures.first().copied());
-    let of_tasks = of_tasks.filter(|_| is_too_many).map(|it| Failure {
-        reason: reason(it.task),
-        cause: FailureCause::of(it.task),
-        is_final: progress.fatal.is_some(),
-    });
-    if of_tasks.is_none() || policy.failure_action == FailureAction::Continue {
-        plan.update.accepted_failures = u32::try_from(progress.failures.len()).unwrap_or(u32::MAX);
-    }
-    let held_up = of_job.or_else(|| dependency_failure(state, service));
-    let held_up = held_up.or_else(|| interruption(plan));
+    let service = plan.service.service;
     let is_rebalance = !status.moves.is_empty();
-    let is_unmoved = |step: &TaskMove| {
-        state
-            .tasks()
-            .get(&step.task)
-            .is_some_and(|task| is_live(task))
+    let evidence = observe::update(plan.state, service, status, now);
+    replacement::apply_delay(plan, update_policy(service), status.started_at, now);
+    let refusal = accept_failures(plan, &evidence);
+
+    let standing = if is_rebalance {
+        Standing::Alone
+    } else {
+        verdicts.standing(plan.state, service)
     };
-    match (of_tasks, policy.failure_action, held_up) {
-        (Some(failure), ..) if is_rebalance => Rollout::Stopped(failure.reason),
-        (Some(failure), FailureAction::Rollback, _) if !status.state.is_rollback() => {
-            Rollout::Undone(failure)
+    let verdict = match standing {
+        Standing::Held => return Rollout::Held,
+        Standing::WithRelease(verdict) => verdict.clone(),
+        Standing::Alone | Standing::AloneUntilFailure => judge_alone(plan, status, evidence, now),
+    };
+    match &verdict {
+        Verdict::Failed(failure) if is_at_fault(service, failure) => {
+            if matches!(standing, Standing::AloneUntilFailure) {
+                return Rollout::Held;
+            }
+            if let Some(rollout) = after_failure(plan, status, failure) {
+                return rollout;
+            }
         }
-        (Some(failure), FailureAction::Pause | FailureAction::Rollback, _) => {
-            Rollout::Paused(failure)
+        Verdict::Starting(wait) if wait.failed_workers.contains(&service.spec.name) => {
+            return Rollout::Held;
         }
-        (None, _, Some(failure)) if !is_rebalance => Rollout::Paused(Failure {
-            is_final: failure.is_final && state.level() >= LEVEL_0_3,
-            ..failure
-        }),
-        _ if !is_complete(plan, &progress, status.started_at) => Rollout::Running,
-        _ if status.moves.iter().any(is_unmoved) => {
-            Rollout::Stopped("a node no longer accepts the tasks that were to move there".into())
-        }
-        _ => Rollout::Complete,
+        _ => {}
+    }
+    if let Some(rollout) = refusal.and_then(|pause| by_failure_action(service, status, pause)) {
+        return rollout;
+    }
+    if !is_rebalance && let Some(pause) = held_up(plan) {
+        return Rollout::Paused(pause);
+    }
+
+    // A release passes only once all its tasks are replaced.
+    let is_replaced = matches!(standing, Standing::WithRelease(_))
+        || replacement::is_finished(plan, status.started_at);
+    if verdict != Verdict::Passed || !is_replaced {
+        Rollout::Running
+    } else if has_unmoved_tasks(plan.state, status) {
+        Rollout::Stopped("a node no longer accepts the tasks that were to move there".into())
+    } else {
+        Rollout::Complete
     }
 }
 
-fn is_complete(plan: &Plan<'_, '_>, progress: &Progress<'_>, started_at: Timestamp) -> bool {
+/// Returns the verdict on an update outside a release.
+fn judge_alone(
+    plan: &mut Plan<'_, '_>,
+    status: &UpdateStatus,
+    mut evidence: Evidence,
+    now: Timestamp,
+) -> Verdict {
+    let is_replaced = replacement::is_finished(plan, status.started_at);
+    let is_probed = evidence.observations.site.is_some();
+    for service in &mut evidence.observations.services {
+        if is_replaced {
+            // These slots had no task before the update either.
+            service
+                .slots
+                .retain(|slot| slot.state != SlotState::Waiting || slot.crash.is_some());
+        }
+        if !is_probed {
+            // The update waits for a node or an image for any time.
+            for slot in &mut service.slots {
+                slot.obstacle = None;
+            }
+        }
+    }
+    let verdict = evidence.verdict(now);
+    if let Some(at) = evidence.next_change(&verdict, now) {
+        plan.wake_at(at);
+    }
+
+    // An update that goes on after a failure may take days, so its site is no longer probed.
     let service = plan.service.service;
-    // An update of tasks that kept failing has stopped none, and still has to watch the first new one.
-    let is_untried = !progress.has_worked
-        && !service.spec.job
-        && plan.service.tasks.iter().any(|view| view.task.has_exited());
-    // A task that waits for a node since before the update has nothing to do with it.
-    let waits = |request: &TaskRequest<'_>| {
-        !request.is_idle
-            && !request.optional
-            && (request.pending.is_none() || request.is_update || is_untried)
+    let goes_on = matches!(&verdict, Verdict::Failed(failure)
+        if failure.extent == Extent::KeepsTrying
+            || service.spec.update.failure_action == FailureAction::Continue);
+    if goes_on && is_probed {
+        let removal = Op::remove_record::<UpdateWatch>(&service.spec.name);
+        plan.ops.push(removal);
+    }
+    verdict
+}
+
+fn is_at_fault(service: &Service, failure: &Failure) -> bool {
+    failure.service == service.spec.name && failure.extent != Extent::KeepsTrying
+}
+
+/// Lets the update pass over the slots that may fail or exit. Returns the refusal that pauses it, if more slots than that fail.
+fn accept_failures(plan: &mut Plan<'_, '_>, evidence: &Evidence) -> Option<Pause> {
+    let observed = evidence.observations.services.first()?;
+    let failing_count = observed
+        .slots
+        .iter()
+        .filter(|slot| slot.crash.is_some() || refusal(slot).is_some())
+        .count();
+    let exiting_count = observed
+        .slots
+        .iter()
+        .filter(|slot| slot.state == SlotState::Finished { is_restarted: true })
+        .count();
+
+    let is_accepted = failing_count <= observed.tolerated_slots
+        || update_policy(plan.service.service).failure_action == FailureAction::Continue;
+    let accepted_count = exiting_count + if is_accepted { failing_count } else { 0 };
+    plan.update.accepted_failures = u32::try_from(accepted_count).unwrap_or(u32::MAX);
+    if is_accepted {
+        return None;
+    }
+    observed.slots.iter().find_map(refusal)
+}
+
+/// Returns the reason for which nodes keep refusing a slot's task. That costs nothing while the old task runs, so it isn't final.
+fn refusal(slot: &SlotObservation) -> Option<Pause> {
+    let obstacle = slot.obstacle.as_ref()?;
+    obstacle.is_repeated_refusal.then(|| Pause {
+        reason: obstacle.reason.clone(),
+        cause: obstacle.cause,
+        is_final: false,
+    })
+}
+
+/// Returns the rollout after a failed verdict; `None` if the update goes on.
+fn after_failure(plan: &Plan<'_, '_>, status: &UpdateStatus, failure: &Failure) -> Option<Rollout> {
+    let service = plan.service.service;
+    let is_of_site = failure.slots.is_empty();
+    if is_of_site && status.state.is_rollback() {
+        return None;
+    }
+    // Each further attempt would cost a slot the task that works.
+    let has_returning_slot =
+        plan.fallback.is_some() && failure.slots.iter().any(|slot| service.may_return(*slot));
+    let pause = Pause {
+        reason: failure.reason.clone(),
+        cause: failure.cause,
+        is_final: is_of_site || has_returning_slot,
     };
-    // A slot with data that has lost its old task during the update may only be able to run the revision that worked.
-    let mut mounts = service.spec.template.container.mounts.iter();
-    let has_data = mounts.any(|mount| mount.is_writable_data());
-    let returns = |request: &TaskRequest<'_>| {
-        let mut own = plan
-            .service
-            .tasks
-            .iter()
-            .filter(|view| view.task.slot == request.slot);
-        request.attempt.is_proven
-            && own.any(|view| {
-                let node = view.task.node.and_then(|id| plan.state.nodes().get(&id));
-                node.is_some_and(|node| {
-                    node.status.since.max(view.task.meta.updated_at) > started_at
-                })
-            })
-    };
-    !plan.update.has_outdated()
-        && plan.update.in_progress == 0
-        && progress.is_settled
-        // Until then the last revision that worked is needed.
-        && (progress.has_worked || service.proven.is_none() || plan.state.desired_tasks(service) == 0)
-        && !plan.requests.iter().any(waits)
-        && !(has_data && plan.requests.iter().any(returns))
+    match by_failure_action(service, status, pause)? {
+        // All new tasks run and give wrong answers, so all of them return.
+        Rollout::Paused(pause)
+            if is_of_site && service.proven.is_some() && service.may_return_all() =>
+        {
+            Some(Rollout::Undone(pause))
+        }
+        rollout => Some(rollout),
+    }
+}
+
+fn by_failure_action(service: &Service, status: &UpdateStatus, pause: Pause) -> Option<Rollout> {
+    if !status.moves.is_empty() {
+        return Some(Rollout::Stopped(pause.reason));
+    }
+    match update_policy(service).failure_action {
+        FailureAction::Continue => None,
+        FailureAction::Rollback if !status.state.is_rollback() => Some(Rollout::Undone(pause)),
+        FailureAction::Pause | FailureAction::Rollback => Some(Rollout::Paused(pause)),
+    }
+}
+
+/// Returns a reason to pause an update whose own tasks have not failed.
+fn held_up(plan: &Plan<'_, '_>) -> Option<Pause> {
+    dependency_failure(plan.state, plan.service.service).or_else(|| interruption(plan))
+}
+
+fn has_unmoved_tasks(state: &State, status: &UpdateStatus) -> bool {
+    status
+        .moves
+        .iter()
+        .filter_map(|step| state.tasks().get(&step.task))
+        .any(|task| is_live(task))
 }
 
 /// Returns the status of an update that has no failure now.

@@ -4,22 +4,12 @@
 //! ready, or has been ready for less than the delay. At most `parallelism` slots are. So a version that fails
 //! costs the service these tasks, not more. [`super::rollout`] decides whether the update goes on.
 
-use super::plan::{Plan, TaskRequest};
-use super::slot;
+use super::plan::TaskRequest;
 use crate::members::Down;
-use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
-use api::message;
-use api::model::{
-    DependencyCondition, Message, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp,
-    UpdateOrder, UpdatePolicy, UpdateState,
-};
+use crate::view::ServiceTasks;
+use api::model::{Message, Service, Task, TaskMove, UpdateOrder, UpdatePolicy};
 use api::state::State;
 use std::collections::BTreeSet;
-
-/// Number of refusals by different nodes that count as a failure. A slot remembers at least as many tasks.
-const REFUSALS_MAX: usize = 5;
-/// Longest life of a task whose end a starting database explains. A second attempt of a longer one would prolong an outage.
-const QUICK_END_MS: u64 = 20_000;
 
 /// State of a service's update, collected while its slots are planned.
 pub(crate) struct RollingUpdate<'a> {
@@ -34,7 +24,7 @@ pub(crate) struct RollingUpdate<'a> {
     moves: &'a [TaskMove],
     pub(super) has_stopped_first: bool,
     /// Slots whose tasks end without a successor.
-    ending: BTreeSet<u32>,
+    pub(super) ending: BTreeSet<u32>,
     /// Number of slots whose new task fails, which doesn't hold up the others.
     pub(super) accepted_failures: u32,
     /// Number of further replicas that may stop; see [`crate::members`].
@@ -53,11 +43,12 @@ pub(crate) struct Placed {
 }
 
 /// Returns the settings that apply to a service's current update.
-pub(super) fn policy(service: &Service) -> &UpdatePolicy {
+pub(crate) fn update_policy(service: &Service) -> &UpdatePolicy {
     let status = service.update.as_ref();
-    match status.is_some_and(|status| status.state.is_rollback()) {
-        true => &service.spec.rollback,
-        false => &service.spec.update,
+    if status.is_some_and(|status| status.state.is_rollback()) {
+        &service.spec.rollback
+    } else {
+        &service.spec.update
     }
 }
 
@@ -71,7 +62,7 @@ pub(crate) fn starts_first(service: &Service) -> bool {
         .as_ref()
         .is_some_and(|update| !update.state.has_ended());
     let policy = if is_open {
-        policy(service)
+        update_policy(service)
     } else {
         &spec.update
     };
@@ -90,7 +81,7 @@ pub(crate) fn starts_first(service: &Service) -> bool {
 impl<'a> RollingUpdate<'a> {
     pub fn new(state: &State, tasks: ServiceTasks<'_, 'a>) -> Self {
         let service: &'a Service = tasks.service;
-        let policy = policy(service);
+        let policy = update_policy(service);
         let down = Down::of(state, tasks, policy);
         let is_rollback = service.update.iter().any(|it| it.state.is_rollback());
         let spec = &service.spec;
@@ -187,183 +178,4 @@ impl<'a> RollingUpdate<'a> {
             .truncate(usize::try_from(free).unwrap_or(usize::MAX).min(self.spare));
         self.outdated
     }
-}
-
-/// Slots of a service, as far as they matter to its update.
-#[derive(Default)]
-pub(super) struct Progress<'a> {
-    pub slots: usize,
-    /// The last failure in each slot whose new task has failed and not recovered.
-    pub failures: Vec<&'a TaskView<'a>>,
-    /// Number of slots whose new task has been ready for less than the delay.
-    pub delayed: u32,
-    /// Time at which the delay or the monitoring of a slot ends next.
-    pub next: Option<Timestamp>,
-    /// False while a new task is being watched for failures.
-    pub is_settled: bool,
-    /// True if a new task is ready or has completed.
-    pub has_worked: bool,
-    /// A failure that has cost its slot the task, in a slot that can return to the last revision that worked.
-    pub fatal: Option<&'a TaskView<'a>>,
-}
-
-/// Returns the state of the slots in an update that began at `started_at`.
-pub(super) fn progress<'v, 'a>(
-    plan: &Plan<'v, 'a>,
-    policy: &UpdatePolicy,
-    started_at: Timestamp,
-    now: Timestamp,
-) -> Progress<'v>
-where
-    'a: 'v,
-{
-    let mut progress = Progress {
-        is_settled: true,
-        ..Progress::default()
-    };
-    if plan.service.service.spec.job {
-        return progress;
-    }
-    let has_outdated = !plan.update.outdated.is_empty();
-    for slot in plan.service.used_slots() {
-        if plan.update.ending.contains(&slot.number) {
-            continue;
-        }
-        progress.slots += 1;
-        let mut serving = slot
-            .tasks
-            .iter()
-            .filter(|t| t.is_current && !plan.update.moves(t.task));
-        let ready = serving.find(|t| is_live(t.task) && t.task.is_ready());
-        // The last change of a task that runs is that it became ready.
-        let since = ready.map(|t| t.task.meta.updated_at);
-        let has_completed =
-            |t: &TaskView<'_>| t.is_current && t.task.status.state == TaskState::Complete;
-        progress.has_worked |= ready.is_some() || slot.tasks.iter().any(has_completed);
-        let is_over = |ms: u64| {
-            let since = since.unwrap_or_default();
-            // A leader whose clock was ahead recorded a time in the future.
-            since.plus_ms(ms) <= now || since > now
-        };
-        let mut wake = |ms: u64| {
-            let at = since.unwrap_or_default().plus_ms(ms);
-            progress.next = Some(progress.next.map_or(at, |next| next.min(at)));
-        };
-        if since.is_some_and(|since| since >= started_at)
-            && !is_over(policy.delay_ms)
-            && has_outdated
-        {
-            progress.delayed += 1;
-            wake(policy.delay_ms);
-        }
-        // After a change of leader, the slot's node may still have to report the task's end, or to start the new one.
-        let last = ready.or_else(|| slot::last_on_node(&slot));
-        progress.is_settled &= last.is_none_or(|t| t.condition != Some(Condition::Unknown));
-        if since.is_some() && is_over(policy.monitor_ms) {
-            continue;
-        }
-        if since.is_some() {
-            wake(policy.monitor_ms);
-            progress.is_settled = false;
-        }
-        let failure = last_failure(&slot, plan.service.service, started_at)
-            .filter(|failure| !may_lack_database(plan.state, plan.service.service, failure.task));
-        progress.failures.extend(failure);
-        let returns = plan.fallback.is_some() && plan.service.service.may_return(slot.number);
-        let fatal = failure.filter(|failure| returns && is_fatal(&slot, failure));
-        progress.fatal = progress.fatal.or(fatal);
-    }
-    progress
-}
-
-/// Returns true if a task has started while its release was still replacing a service with data.
-/// Many programs end if their database doesn't answer yet, so that is no failure, and they get another attempt.
-fn may_lack_database(state: &State, service: &Service, task: &Task) -> bool {
-    let has_ended_quickly =
-        task.has_exited() && task.status.at.since_ms(task.meta.created_at) < QUICK_END_MS;
-    if !has_ended_quickly || service.spec.template.restart.condition == RestartCondition::None {
-        return false;
-    }
-    let Some(release) = state.revertible_release(service) else {
-        return false;
-    };
-    let watch = &release.watch;
-    let mut others = watch
-        .changed
-        .difference(&watch.built)
-        .filter_map(|name| state.service_by_name(name));
-    others.any(|other| {
-        let container = &other.spec.template.container;
-        let is_awaited = service.spec.depends_on.iter().any(|on| {
-            on.service == other.spec.name && on.condition == DependencyCondition::Healthy
-        });
-        let is_client = other
-            .spec
-            .depends_on
-            .iter()
-            .any(|on| on.service == service.spec.name);
-        let was_starting = other.update.as_ref().is_some_and(|update| {
-            update.state == UpdateState::Updating || update.ended_at > task.meta.created_at
-        });
-        // Two crashing services must not excuse each other.
-        let has_crashed = state
-            .tasks_of_service(other.id)
-            .any(|own| own.has_exited() && own.template_revision == other.template_revision);
-        was_starting
-            && !has_crashed
-            && !(is_awaited || is_client || other.spec.job)
-            && super::dependencies::awaited(state, other).is_none()
-            && container.image != service.spec.template.container.image
-            && container
-                .mounts
-                .iter()
-                .any(|mount| mount.is_writable_data())
-    })
-}
-
-/// Returns true if another attempt would cost the slot its task again. A rejection costs nothing while the old task runs on.
-fn is_fatal(slot: &Slot<'_, '_>, failure: &TaskView<'_>) -> bool {
-    let is_before = |old: &TaskView<'_>| old.task.meta.revision <= failure.task.meta.revision;
-    failure.task.status.state != TaskState::Rejected
-        || slot::last_started(slot)
-            .is_some_and(|old| !old.is_current && slot::was_stopped(old) && is_before(old))
-}
-
-/// Returns the last failure of a slot's new tasks. That a node refuses a task counts only if it has done so before, or if many
-/// have: others may have the image that it lacks.
-fn last_failure<'v, 'a>(
-    slot: &Slot<'v, 'a>,
-    service: &Service,
-    started_at: Timestamp,
-) -> Option<&'v TaskView<'a>> {
-    let policy = policy(service);
-    let new = |t: &&TaskView<'_>| t.is_current && t.task.meta.created_at >= started_at;
-    let is_early = |t: &TaskView<'_>| {
-        let ready_ms = t.task.status.ready_ms;
-        ready_ms.is_none_or(|ms| ms < policy.monitor_ms)
-    };
-    let refused = |t: &&TaskView<'_>| t.task.status.state == TaskState::Rejected;
-    let refusals = || slot.tasks.iter().filter(new).filter(refused);
-    let is_repeated = |of: &TaskView<'_>| {
-        let by_same = refusals().filter(|t| t.task.node == of.task.node);
-        by_same.count() > 1 || refusals().count() >= REFUSALS_MAX
-    };
-    let has_failed = |t: &&TaskView<'_>| match t.task.status.state {
-        _ if t.task.status.interrupted => false,
-        TaskState::Failed => is_early(t),
-        TaskState::Complete => !service.spec.is_done_by(t.task) && is_early(t),
-        TaskState::Rejected => is_repeated(t),
-        _ => false,
-    };
-    slot.tasks.iter().filter(new).find(has_failed)
-}
-
-/// Returns the reason for a pause or a rollback.
-pub(crate) fn reason(task: &Task) -> Message {
-    let why = match (task.status.message.as_str(), task.status.exit_code) {
-        ("", Some(code)) => message!("exit code {code}"),
-        ("", None) => task.status.state.as_str().into(),
-        _ => task.message_without_id(),
-    };
-    why.after(format_args!("task {} failed: ", task.name()))
 }

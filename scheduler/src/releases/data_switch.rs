@@ -85,7 +85,7 @@ pub(crate) fn is_abandoned(state: &State, restore: &VolumeRestore) -> bool {
 }
 
 /// Returns true while the service belongs to a copy that is still getting its data.
-pub(super) fn awaits_copy(state: &State, service: &Service) -> bool {
+pub(crate) fn awaits_copy(state: &State, service: &Service) -> bool {
     let clone = service
         .spec
         .stack

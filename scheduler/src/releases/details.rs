@@ -1,7 +1,9 @@
 //! Details of a service's progress that explain it to a user, and decide nothing.
 
+use crate::judge::{Verdict, observe};
 use api::model::{
-    FailureCause, Message, Reason, Service, ServiceProgress, ServiceStage as Stage, Task, TaskState,
+    FailureCause, Message, Reason, ReleaseResult, Service, ServiceProgress, ServiceStage as Stage,
+    Task, TaskState, Timestamp,
 };
 use api::state::State;
 use api::{advice, message, warning};
@@ -12,6 +14,7 @@ pub(super) fn add(
     state: &State,
     service: &Service,
     mut progress: ServiceProgress,
+    now: Timestamp,
 ) -> ServiceProgress {
     if let Some(task) = failed_task(state, service, progress.stage) {
         (progress.failed_task, progress.failed_name) = (Some(task.id), task.name());
@@ -23,27 +26,62 @@ pub(super) fn add(
         let symptoms = concerned.filter_map(|task| symptom(state, service, task));
         progress.text = symptoms.max_by_key(Message::is_warning).unwrap_or_default();
     }
-    // The first tasks of a service are ready before they listen, so the release has their reason.
-    let release = service
-        .spec
-        .stack
-        .as_deref()
-        .and_then(|stack| state.applied_releases(stack).next());
-    if let Some(release) = release.filter(|release| {
-        release.cause == FailureCause::Route && release.culprit == service.spec.name
-    }) && progress.stage <= Stage::Watched
-        && release.untried.contains(&release.culprit)
-        && let Some(task) = state
-            .tasks_of_service(service.id)
-            .filter(|task| task.is_ready())
-            .min_by_key(|task| task.slot)
+    // A task is ready before it gives right answers, so only the judge has that reason.
+    if progress.stage <= Stage::Watched
+        && let Some(sign) = wrong_answer(state, service, now)
+        && let Some(task) = first_ready_task(state, service)
     {
-        (progress.starting_task, progress.starting_name) = (Some(task.id), task.name());
+        progress.starting_task = Some(task.id);
+        progress.starting_name = task.name();
+        if sign.cause == FailureCause::Requests {
+            progress.failed_task = Some(task.id);
+            progress.failed_name = task.name();
+        }
         if progress.text.is_empty() {
-            progress.text = release.reason.clone();
+            progress.text = sign.reason.after("still waiting: ");
         }
     }
     progress
+}
+
+/// A wrong answer that fails an update if it lasts.
+struct Sign {
+    cause: FailureCause,
+    reason: Message,
+}
+
+/// Returns the wrong answer for which the judge suspects a service, while it waits.
+fn wrong_answer(state: &State, service: &Service, now: Timestamp) -> Option<Sign> {
+    if observe::update_watch(state, service).is_some() {
+        let evidence = observe::update(state, service, service.update.as_ref()?, now);
+        let Verdict::Starting(wait) = evidence.verdict(now) else {
+            return None;
+        };
+        let failure = wait.sign?;
+        return Some(Sign {
+            cause: failure.cause,
+            reason: failure.reason,
+        });
+    }
+    let release = state
+        .applied_releases(service.spec.stack.as_deref()?)
+        .next()?;
+    let is_suspect = release.result == ReleaseResult::Deploying
+        && release.culprit == service.spec.name
+        && matches!(release.cause, FailureCause::Route | FailureCause::Requests)
+        && release.has(&service.spec.name, &service.spec.template);
+    is_suspect.then(|| Sign {
+        cause: release.cause,
+        reason: release.reason.clone(),
+    })
+}
+
+fn first_ready_task<'a>(state: &'a State, service: &Service) -> Option<&'a Task> {
+    state
+        .tasks_of_service(service.id)
+        .map(AsRef::as_ref)
+        .filter(|task| task.is_ready() && state.is_current(service, task))
+        .min_by_key(|task| task.slot)
 }
 
 fn failed_task<'a>(state: &'a State, service: &Service, stage: Stage) -> Option<&'a Task> {

@@ -1,6 +1,7 @@
 //! Releases of stacks. A deploy, a rollback and a commit pass the same phases, and only the leader advances them.
 //!
-//! `transition.rs` has the state machine. [`advance`] finds the events that follow from the state. The others need work: see [`steps`].
+//! `transition.rs` has the state machine. [`advance`] finds the events that follow from the state, which include the verdicts of
+//! [`crate::judge`]. The others need work: see [`steps`].
 
 mod data_switch;
 mod details;
@@ -10,25 +11,34 @@ mod removals;
 pub mod restore_point;
 pub mod steps;
 mod transition;
-pub mod verdict;
+mod verdicts;
 
-pub(crate) use data_switch::{is_abandoned, wait_message};
+pub use crate::judge::Fault;
+pub(crate) use data_switch::{awaits_copy, is_abandoned, wait_message};
 pub use data_switch::{is_switching_data, reaching_data};
 pub use progress::progress;
 pub(crate) use removals::removals;
-pub use transition::{ClosedRoute, Event, Fault, transition};
+pub use transition::{Event, transition};
+pub use verdicts::is_judged;
+pub(crate) use verdicts::{Standing, Verdicts};
 
+use crate::judge::{Extent, Failure, Verdict, observe};
 use api::model::{
-    FailureCause, Release, ReleaseResult, ServiceProgress, ServiceSpec, ServiceStage, Timestamp,
+    AutomaticRollback, FailureCause, LEVEL_0_7, Release, ReleaseResult, Service, ServiceSpec,
+    ServiceStage, Timestamp,
 };
 use api::state::{Op, State};
+use verdicts::Judged;
 
 /// Returns the newest release of each stack, and the last one that has reached its services if that is another.
 pub fn current(state: &State) -> impl Iterator<Item = &Release> {
-    let mut all = state.records::<Release>().map(|it| it.content).peekable();
+    let mut all = state
+        .records::<Release>()
+        .map(|stored| stored.content)
+        .peekable();
     let newest = std::iter::from_fn(move || {
         let mut last = all.next()?;
-        while let Some(later) = all.next_if(|it| it.stack == last.stack) {
+        while let Some(later) = all.next_if(|other| other.stack == last.stack) {
             last = later;
         }
         Some(last)
@@ -40,17 +50,20 @@ pub fn current(state: &State) -> impl Iterator<Item = &Release> {
 }
 
 /// Returns a transaction for each release that takes its next step, and the time at which a further one may be due.
-pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Timestamp>) {
+pub(crate) fn advance(
+    state: &State,
+    verdicts: &Verdicts<'_>,
+    now: Timestamp,
+) -> (Vec<Vec<Op>>, Option<Timestamp>) {
     let mut transactions = Vec::new();
     let mut times = Vec::new();
+    times.extend(verdicts.next_change(now));
     for release in current(state) {
-        if !release.is_open() {
-            let event = late_crashes::event(state, release, now, &mut times);
-            transactions.extend(event.map(|event| record(state, release, event, now)));
-            continue;
-        }
-        let event = if release.is_applied() {
-            event_of_services(state, release, now, &mut times)
+        let is_preparing = release.is_open() && !release.is_applied();
+        let event = if let Some(judged) = verdicts.of(release) {
+            event_after_switch(state, judged)
+        } else if !is_preparing {
+            late_crashes::event(state, release, now, &mut times)
         } else if !release.running_jobs.is_empty() {
             steps::running_jobs(state, &release.stack)
                 .is_empty()
@@ -60,7 +73,8 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Ti
         };
         let ops = match event {
             Some(event) => record(state, release, event, now),
-            None => data_switch::next_ops(state, release),
+            None if is_preparing => data_switch::next_ops(state, release),
+            None => Vec::new(),
         };
         if !ops.is_empty() {
             transactions.push(ops);
@@ -73,8 +87,8 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Ti
 #[must_use]
 pub fn record(state: &State, release: &Release, event: Event, now: Timestamp) -> Vec<Op> {
     let mut next = transition(release, event, now);
-    if let Some(event) = verdict::after_failure(state, release, &next) {
-        next = transition(&next, event, now);
+    if state.level() < LEVEL_0_7 {
+        next.drop_fields_of_0_7();
     }
     if next == *release {
         return Vec::new();
@@ -82,141 +96,84 @@ pub fn record(state: &State, release: &Release, event: Event, now: Timestamp) ->
     vec![state.put_record(&next.record_name(), next)]
 }
 
-/// A service of a release.
-struct Judged<'a> {
-    spec: &'a ServiceSpec,
-    /// Absent if another change has replaced the release's configuration.
-    progress: Option<ServiceProgress>,
-}
-
-impl Judged<'_> {
-    fn stage(&self) -> Option<ServiceStage> {
-        self.progress.as_ref().map(|progress| progress.stage)
+/// Returns the event that follows from the verdict on a release.
+fn event_after_switch(state: &State, judged: &Judged<'_>) -> Option<Event> {
+    let release = judged.release;
+    if release.rollback.is_none() && is_overridden(state, release) {
+        return (release.result == ReleaseResult::Deploying).then_some(Event::Replaced);
     }
-
-    fn works(&self) -> bool {
-        self.stage() == Some(ServiceStage::Works)
-    }
-
-    /// Returns true if the service works, or has worked while it is still watched.
-    fn has_worked(&self, state: &State, now: Timestamp) -> bool {
-        if self.progress.is_none() || self.spec.job {
-            return self.works();
+    if judged.verdict == Verdict::Passed {
+        let is_removing = release
+            .leaving
+            .iter()
+            .any(|leaving| state.services().contains_key(&leaving.service));
+        if is_removing || has_running_update(state, judged) {
+            return None;
         }
-        let service = state.service_by_name(&self.spec.name);
-        self.works() || service.is_some_and(|service| state.has_worked(service, now))
+        // The site may have needed a service that has only just gone.
+        if !release.leaving.is_empty() && judged.evidence.observations.site.is_some() {
+            return Some(Event::ServicesRemoved);
+        }
     }
-
-    /// Returns the event that fails the release because of this service.
-    fn failure(&self) -> Option<Event> {
-        let progress = self.progress.as_ref()?;
-        Some(Event::Failed(
-            progress.cause,
-            Fault::new(&self.spec.name, &progress.text),
-        ))
-    }
-}
-
-/// Returns the progress of a service. Adds the time at which it may change to `times`.
-fn progress_of(
-    state: &State,
-    spec: &ServiceSpec,
-    now: Timestamp,
-    times: &mut Vec<Timestamp>,
-) -> Option<ServiceProgress> {
-    let service = state.service_by_name(&spec.name)?;
-    if !service.spec.template.follows(&spec.template) {
-        return progress::of_rollback(service);
-    }
-    // An update watches its tasks itself, and the first release has nothing to protect.
-    let mut earlier = spec
-        .stack
-        .iter()
-        .flat_map(|stack| state.applied_releases(stack));
-    let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
-    let is_added = worked.is_some_and(|release| release.service(&spec.name).is_none());
-    let watch_ms = if is_added {
-        spec.update.monitor_ms
-    } else {
-        progress::STABLE_MS
-    };
-    let (mut progress, next_at) = progress::watched(state, service, watch_ms, now);
-    times.extend(next_at);
-    // The service that it waits for has the reason.
-    if progress.cause == FailureCause::Dependency {
-        progress.stage = ServiceStage::Waiting;
-    }
-    Some(progress)
-}
-
-/// Returns the services of a release, without those that fail as they did before it.
-fn judge<'a>(
-    state: &State,
-    release: &'a Release,
-    now: Timestamp,
-    times: &mut Vec<Timestamp>,
-) -> Vec<Judged<'a>> {
-    let specs = release.services.iter();
-    specs
-        .map(|spec| Judged {
-            spec,
-            progress: progress_of(state, spec, now, times),
-        })
-        .filter(|service| {
-            service.stage() < Some(ServiceStage::Retrying)
-                || !release.watch.broken_before.contains(&service.spec.name)
-        })
-        .collect()
-}
-
-/// Returns the service that decides about a release: a failed one, a replaced one, or else the least advanced.
-fn worst<'a>(services: &'a [Judged<'a>]) -> Option<&'a Judged<'a>> {
-    services.iter().rev().max_by_key(|service| {
-        let stage = service.stage();
-        (stage == Some(ServiceStage::Failed), stage.is_none(), stage)
+    Some(Event::Judged {
+        verdict: judged.verdict.clone(),
+        rollback: planned_rollback(state, judged),
     })
 }
 
-/// Returns the event that follows from the services of a release after its switch.
-fn event_of_services(
-    state: &State,
-    release: &Release,
-    now: Timestamp,
-    times: &mut Vec<Timestamp>,
-) -> Option<Event> {
-    let services = judge(state, release, now, times);
-    if verdict::is_settled(state, release, &services) && !release.watch.awaits_site {
-        return Some(Event::Worked);
-    }
-    if let Some(event) = verdict::rollback(state, release, &services) {
-        return Some(event);
-    }
-    if release.result != ReleaseResult::Deploying {
+/// Returns true while a service has yet to record the end of its update. A client that sees the release succeed expects that.
+fn has_running_update(state: &State, judged: &Judged<'_>) -> bool {
+    let observed = &judged.evidence.observations.services;
+    observed
+        .iter()
+        .filter(|service| !service.slots.is_empty())
+        .filter_map(|service| state.service_by_name(&service.name))
+        .filter(|service| !service.spec.job && service.paused().is_none())
+        .filter_map(|service| service.update.as_ref())
+        .any(|update| !update.state.has_ended())
+}
+
+/// Returns the rollback that follows a verdict (rule 4).
+fn planned_rollback(state: &State, judged: &Judged<'_>) -> Option<AutomaticRollback> {
+    let Verdict::Failed(failure) = &judged.verdict else {
+        return None;
+    };
+    let only = match &failure.extent {
+        Extent::KeepsTrying => return None,
+        Extent::All => Vec::new(),
+        Extent::Workers(names) => names.clone(),
+    };
+    let mut migrations = judged.evidence.observations.migrations.clone();
+    migrations.retain(|name| *name != failure.service);
+    Some(AutomaticRollback {
+        to: rollback_target(state, judged.release)?.number,
+        only,
+        migrations,
+        ..AutomaticRollback::default()
+    })
+}
+
+/// Returns the release to which a stack is rolled back if this one fails. There is none once a user has stepped in.
+pub(crate) fn rollback_target<'a>(state: &'a State, release: &Release) -> Option<&'a Release> {
+    let newest = state.releases(&release.stack).next()?.content;
+    if release.rollback.is_some() || newest.restores.is_some() || is_overridden(state, release) {
         return None;
     }
-    let worst = worst(&services)?;
-    let Some(progress) = &worst.progress else {
-        return Some(Event::Replaced);
-    };
-    match progress.stage {
-        ServiceStage::Failed => worst.failure(),
-        ServiceStage::Troubled => {
-            let end = transition::troubled_since(release, now).plus_ms(progress.patience_ms);
-            // A program may end until its database has started.
-            let may_pass = progress.cause == FailureCause::Crash
-                && services
-                    .iter()
-                    .any(|other| other.stage() == Some(ServiceStage::Starting));
-            if end <= now && !may_pass {
-                return worst.failure();
-            }
-            times.push(end);
-            Some(Event::ServiceTroubled)
-        }
-        ServiceStage::Retrying => None,
-        ServiceStage::Starting | ServiceStage::Waiting => Some(Event::ServicesStarting),
-        ServiceStage::Watched | ServiceStage::Works => Some(Event::ServicesReady),
-    }
+    state.automatic_rollback_target(release)
+}
+
+/// Returns true if another command has changed or removed a service of a release. The rollback of a single service is a failure.
+fn is_overridden(state: &State, release: &Release) -> bool {
+    release.services.iter().any(|spec| {
+        state.service_by_name(&spec.name).is_none_or(|service| {
+            !service.spec.template.follows(&spec.template) && !is_rolled_back(service)
+        })
+    })
+}
+
+fn is_rolled_back(service: &Service) -> bool {
+    let update = service.update.as_ref();
+    update.is_some_and(|update| update.state.is_rollback())
 }
 
 /// Returns a release with its last result, at the moment at which the next one takes its place. None if its result stays.
@@ -229,47 +186,82 @@ pub fn closed(state: &State, release: &Release, now: Timestamp) -> Option<Releas
 }
 
 fn last_event(state: &State, release: &Release, now: Timestamp) -> Event {
-    let services = judge(state, release, now, &mut Vec::new());
-    let troubled =
-        worst(&services).filter(|service| service.stage() >= Some(ServiceStage::Troubled));
-    if release.is_applied()
-        && let Some(failure) = troubled.and_then(Judged::failure)
-    {
-        return failure;
+    if !release.is_applied() {
+        return repeated_problem(release).unwrap_or(Event::Replaced);
     }
-    // The leader was repeating a step.
-    if !release.cause.is_none() {
-        return Event::Failed(release.cause, Fault::new(&release.culprit, &release.reason));
+    if is_overridden(state, release) {
+        return Event::Replaced;
     }
-    let have_worked = services
+    let mut services = Vec::new();
+    for spec in &release.services {
+        if !release.watch.broken_before.contains(&spec.name) {
+            services.extend(state.service_by_name(&spec.name));
+        }
+    }
+    let problem = services
         .iter()
-        .all(|service| service.has_worked(state, now));
-    if release.is_applied()
-        && release.untried.is_empty()
-        && !release.watch.awaits_site
-        && have_worked
-    {
+        .find_map(|service| present_problem(state, release, service, now));
+    if let Some(problem) = problem.or_else(|| repeated_problem(release)) {
+        return problem;
+    }
+
+    let awaits_pages = release.watch.awaits_site && !release.watch.checks.is_empty();
+    let have_worked = services.iter().all(|service| {
+        let has_tasks = state.tasks_of_service(service.id).next().is_some();
+        progress(state, service, now).stage == ServiceStage::Works
+            || (has_tasks && !service.spec.job && state.has_worked(service, now))
+    });
+    if have_worked && !awaits_pages {
         return Event::ReplacedAfterWorking;
     }
     Event::Replaced
 }
 
-/// Returns true if a new release has nothing to start or to try.
+/// Returns the error of a step that the leader was repeating, or the wrong answer on which the judge was waiting.
+fn repeated_problem(release: &Release) -> Option<Event> {
+    let fault = Fault::new(&release.culprit, &release.reason);
+    (!release.cause.is_none()).then_some(Event::ReplacedInTrouble(release.cause, fault))
+}
+
+fn present_problem(
+    state: &State,
+    release: &Release,
+    service: &Service,
+    now: Timestamp,
+) -> Option<Event> {
+    let name = &service.spec.name;
+    if let Some(Failure { cause, reason, .. }) = observe::own_rollback(service, release) {
+        return Some(Event::ReplacedInTrouble(cause, Fault::new(name, reason)));
+    }
+    let progress = progress(state, service, now);
+    // The service that it waits for has the reason.
+    let is_troubled =
+        progress.stage >= ServiceStage::Troubled && progress.cause != FailureCause::Dependency;
+    is_troubled.then(|| Event::ReplacedInTrouble(progress.cause, Fault::new(name, progress.text)))
+}
+
+/// Returns true if a new release has nothing to start or to probe.
 #[must_use]
 pub fn works(state: &State, release: &Release, now: Timestamp) -> bool {
-    let services = judge(state, release, now, &mut Vec::new());
-    release.untried.is_empty() && !release.watch.awaits_site && services.iter().all(Judged::works)
+    let judged = Judged::new(state, release, now);
+    judged.verdict == Verdict::Passed && !has_running_update(state, &judged)
 }
 
 /// Returns true if a failed release may still succeed without a user.
 #[must_use]
 pub fn is_retried(state: &State, release: &Release, now: Timestamp) -> bool {
-    let may_recover = |spec| {
-        let progress = progress_of(state, spec, now, &mut Vec::new());
-        let is_halted = (state.service_by_name(&spec.name)).is_some_and(|it| it.is_halted());
-        progress.is_some_and(|it| it.stage != ServiceStage::Failed) && !is_halted
-    };
     release.result == ReleaseResult::Failed
         && release.is_open()
-        && (!release.is_applied() || release.service(&release.culprit).is_some_and(may_recover))
+        && (!release.is_applied()
+            || release
+                .service(&release.culprit)
+                .is_some_and(|spec| may_recover(state, spec, now)))
+}
+
+fn may_recover(state: &State, spec: &ServiceSpec, now: Timestamp) -> bool {
+    state.service_by_name(&spec.name).is_some_and(|service| {
+        service.spec.template.follows(&spec.template)
+            && !service.is_halted()
+            && progress(state, service, now).stage != ServiceStage::Failed
+    })
 }

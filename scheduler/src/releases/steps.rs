@@ -8,7 +8,7 @@ use api::state::State;
 pub enum Step {
     /// Lets a node fetch the image of this service.
     Fetch(String),
-    /// Lets the nodes try the routes of the services in [`Release::untried`].
+    /// Lets the nodes try the changed routes of the services in [`Release::untried`] on their present tasks.
     TryRoutes,
     /// Backs up the entry of [`Release::data`] with this index.
     Save(usize),
@@ -31,9 +31,7 @@ pub fn next(release: &Release) -> Option<Step> {
         ReleasePhase::Returning => {
             (release.rollback.as_ref()?.step == RollbackStep::Due).then_some(Step::Return)
         }
-        _ if release.is_final => None,
-        // The services that it removes wait for this, also after a change by hand.
-        ReleasePhase::Switching | ReleasePhase::Watching => trial,
+        ReleasePhase::Switching | ReleasePhase::Watching => None,
         _ if !release.is_open() || !release.running_jobs.is_empty() => None,
         ReleasePhase::Restoring => {
             (release.data.iter().all(|it| it.restored.is_some())).then_some(Step::Switch)

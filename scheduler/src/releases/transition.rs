@@ -2,38 +2,38 @@
 //!
 //! ```text
 //! PHASE
-//!   preparing ─────────────── Switched ────────────────► switching ─ ServicesReady, Worked ─► watching
+//!   preparing ─────────────── Switched ────────────────► switching ─ Judged ─► watching
 //!       └─ DataDownloaded ─► restoring ─ Switched ──────────┘
-//!   switching, watching ─ FailedWithRollback ─► returning: due ─┬─ SwitchedBack ─► switched ─ Returned ─► done
-//!                                                              └─ RollbackRefused ─► refused
+//!   switching, watching ─ Judged, with a rollback ─► returning: due ─┬─ SwitchedBack ─► switched ─ Judged ─► done
+//!                                                                    └─ RollbackRefused ─► refused
 //!
-//!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, SiteTried, ServicesStarting, ServiceTroubled
+//!   Progress within a phase: JobsEnded, ImageFetched, DataSaved, DataRestored, RoutesTried, SiteReported, ServicesRemoved
 //!
 //! RESULT
-//!   deploying ─┬─ Worked, ReplacedAfterWorking ──────────────────────────────► succeeded
-//!       ▲      ├─ Replaced ─► replaced                                            ▲
-//!       │      └─ Failed, StepFailed, RestoreFailed, RoutesTried ─► failed ─ Worked
-//!       └──────── Retried, ImageFetched ──────────────────────────────┘
+//!   deploying ─┬─ Judged, ReplacedAfterWorking ──────────────────────────────────► succeeded
+//!       ▲      ├─ Replaced ─► replaced                                                ▲
+//!       │      └─ Judged, StepFailed, RestoreFailed, ReplacedInTrouble ─► failed ─ Judged
+//!       └──────── Retried, ImageFetched ────────────────────────────────────┘
 //!
 //!   GivenUp makes any result final. So do RestoreFailed, and a StepFailed that isn't about an image.
-//!   FailedForGood and FailedWithRollback give a final failure. Crashing only marks a release that has succeeded.
+//!   A failed verdict is final if a rollback follows, or if pages have failed. Crashing only marks a release that has succeeded.
 //! ```
 //!
 //! A release that has nothing to prepare is switched in the transaction that creates it. The events come from a scheduling pass
 //! ([`super::advance`]), from the results of the leader's work (`planner::release`), and from later changes (`planner::deploy`).
 
 use super::steps::Step;
+use crate::judge::{Awaited, Failure, Fault, Verdict, Wait};
 use api::model::{
     AutomaticRollback, FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleaseData,
-    ReleasePhase, ReleaseResult, RollbackStep, SiteCheck, StayingService, Timestamp, release_text,
+    ReleasePhase, ReleaseResult, RollbackStep, SiteAnswer, SiteReport, StayingService, Timestamp,
+    release_text,
 };
 
 /// Longest reason of a failure. It has room for a health check's output and the advice after it.
 const REASON_CHARS_MAX: usize = 700;
 /// Time for which a task that runs already may refuse the port of a changed route.
 const ROUTE_PATIENCE_MS: u64 = 5_000;
-/// Most programs listen within this time, so a closed port isn't worth a message yet.
-const QUICK_START_MS: u64 = 2_000;
 
 /// Something that has happened to a release.
 #[derive(Debug, Clone)]
@@ -44,11 +44,8 @@ pub enum Event {
     ImageFetched,
     /// The restore point has grown to this list.
     DataSaved(Vec<ReleaseData>),
-    /// The nodes have tried routes. `untried` has the services that need a further trial.
-    RoutesTried {
-        untried: Vec<String>,
-        closed: Option<ClosedRoute>,
-    },
+    /// No present task has refused a changed route. The nodes of these services have not answered yet.
+    RoutesTried { untried: Vec<String> },
     /// An attempt of a step before the switch has failed. If it `is_lasting`, a further one would fail too.
     StepFailed {
         step: Step,
@@ -63,72 +60,36 @@ pub enum Event {
     RestoreFailed(Fault),
     /// The services have received their new configurations.
     Switched,
-    /// Tasks are starting, and none is in trouble.
-    ServicesStarting,
-    /// A service has a problem that may still pass.
-    ServiceTroubled,
-    /// All new tasks are ready.
-    ServicesReady,
-    /// All services and routes have worked.
-    Worked,
-    /// A service has failed, or a problem has lasted until the next release.
-    Failed(FailureCause, Fault),
-    /// The routes and ports have given these answers with all new tasks, and none has regressed.
-    SiteTried(Vec<SiteCheck>),
-    /// The site fails, and the stack doesn't return by itself.
-    FailedForGood(FailureCause, Fault),
-    /// It has failed, and the stack returns to the release with the number `to`.
-    FailedWithRollback {
-        cause: FailureCause,
-        fault: Fault,
-        to: u32,
+    /// A round of probes has found something new.
+    SiteReported(SiteReport),
+    /// The services that the release removes have gone, so its site has to pass again.
+    ServicesRemoved,
+    /// The judge has given this verdict on the release, or on its automatic rollback.
+    Judged {
+        verdict: Verdict,
+        /// The rollback that follows a failure.
+        rollback: Option<AutomaticRollback>,
     },
-    /// All services but these have received their earlier configurations.
-    SwitchedBack(Vec<StayingService>),
+    /// The services have received their earlier configurations, except those in `stays`.
+    SwitchedBack {
+        stays: Vec<StayingService>,
+        /// See [`AutomaticRollback::only`].
+        only: Vec<String>,
+    },
     /// The earlier release can't run, for this reason.
     RollbackRefused(Message),
-    /// The rollback has ended with these answers. `problem` names a service that doesn't work, if there is one.
-    Returned {
-        checks: Vec<SiteCheck>,
-        problem: Message,
-    },
     /// This service has kept crashing since the release succeeded. `None` once that has ended.
     Crashing(Option<String>),
     /// Another change has taken its place before it had a result.
     Replaced,
+    /// The next release begins while this one has this problem.
+    ReplacedInTrouble(FailureCause, Fault),
     /// The next release begins while this one is still watched, and all its services have worked so far.
     ReplacedAfterWorking,
     /// The stack was changed before the switch, so the leader stops working on the release.
     GivenUp,
-    /// The same file was deployed again after a failure. `untried` has the services whose routes need a trial.
-    Retried { untried: Vec<String> },
-}
-
-/// Object and reason of a failure.
-#[derive(Debug, Clone)]
-pub struct Fault {
-    /// Name of a service or a volume; empty for the stack as a whole.
-    pub culprit: String,
-    pub reason: Message,
-}
-
-impl Fault {
-    pub fn new(culprit: &str, reason: impl Into<Message>) -> Self {
-        Self {
-            culprit: culprit.to_owned(),
-            reason: reason.into(),
-        }
-    }
-}
-
-/// A route whose task doesn't answer.
-#[derive(Debug, Clone)]
-pub struct ClosedRoute {
-    pub fault: Fault,
-    /// Time since the task became ready.
-    pub ready_ms: u64,
-    /// Time that a new task gets to open its port.
-    pub ready_ms_max: u64,
+    /// The same file was deployed again after a failure.
+    Retried,
 }
 
 /// Returns a release after an event.
@@ -145,12 +106,9 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
             set_result(&mut next, ReleaseResult::Deploying);
             next.data = data;
         }
-        Event::RoutesTried { untried, closed } => {
+        Event::RoutesTried { untried } => {
+            set_result(&mut next, ReleaseResult::Deploying);
             next.untried = untried;
-            match closed {
-                Some(route) => route_is_closed(&mut next, route, now),
-                None => routes_answer(&mut next),
-            }
         }
         Event::StepFailed {
             step,
@@ -167,52 +125,34 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
             set_result(&mut next, ReleaseResult::Deploying);
             next.phase = ReleasePhase::Switching;
             next.file = None;
+            begin_watch(&mut next, now);
         }
-        Event::ServicesStarting => next.troubled_at = None,
-        Event::ServiceTroubled => next.troubled_at = Some(troubled_since(release, now)),
-        Event::ServicesReady => {
-            next.phase = ReleasePhase::Watching;
-            // A program that crashes each time before it listens is ready in between.
-            if release.untried.is_empty() {
-                next.troubled_at = None;
-            }
-        }
-        Event::Worked => {
-            set_result(&mut next, ReleaseResult::Succeeded);
-            next.phase = ReleasePhase::Watching;
-        }
-        Event::Failed(cause, fault) => fail(&mut next, cause, fault),
-        Event::SiteTried(checks) => {
-            next.watch.checks = checks;
-            next.watch.awaits_site = false;
-        }
-        Event::FailedForGood(cause, fault) => {
-            fail(&mut next, cause, fault);
-            next.is_final = true;
-        }
-        Event::FailedWithRollback { cause, fault, to } => {
-            fail(&mut next, cause, fault);
-            next.is_final = true;
-            next.phase = ReleasePhase::Returning;
-            next.rollback = Some(AutomaticRollback {
-                to,
-                ..AutomaticRollback::default()
-            });
-        }
-        Event::SwitchedBack(stays) => {
+        Event::SiteReported(report) => next.watch.report = Some(report),
+        Event::ServicesRemoved => {
             next.leaving.clear();
-            next.untried.clear();
-            enter(&mut next, RollbackStep::Switched).stays = stays;
+            next.watch.report = None;
+        }
+        Event::Judged { verdict, .. } if release.rollback.is_some() => {
+            rollback_is_judged(&mut next, verdict, now);
+        }
+        Event::Judged { verdict, rollback } => match verdict {
+            Verdict::Starting(wait) => keep_waiting(&mut next, wait, now),
+            Verdict::Passed => succeed(&mut next),
+            Verdict::Failed(failure) => fail_by_verdict(&mut next, failure, rollback),
+        },
+        Event::SwitchedBack { stays, only } => {
+            next.leaving.clear();
+            begin_watch(&mut next, now);
+            let rollback = enter(&mut next, RollbackStep::Switched);
+            rollback.stays = stays;
+            rollback.only = only;
         }
         Event::RollbackRefused(problem) => {
             enter(&mut next, RollbackStep::Refused).problem = release_text(problem)
         }
-        Event::Returned { checks, problem } => {
-            next.watch.checks = checks;
-            enter(&mut next, RollbackStep::Done).problem = release_text(problem);
-        }
         Event::Crashing(service) => next.watch.crashing = service.unwrap_or_default(),
         Event::Replaced => set_result(&mut next, ReleaseResult::Replaced),
+        Event::ReplacedInTrouble(cause, fault) => fail(&mut next, cause, fault),
         Event::ReplacedAfterWorking => set_result(&mut next, ReleaseResult::Succeeded),
         Event::GivenUp => {
             if release.result == ReleaseResult::Deploying {
@@ -220,14 +160,93 @@ pub fn transition(release: &Release, event: Event, now: Timestamp) -> Release {
             }
             next.is_final = true;
         }
-        Event::Retried { untried } => {
+        Event::Retried => {
             set_result(&mut next, ReleaseResult::Deploying);
             next.is_final = false;
-            next.watch.awaits_site = !release.watch.checks.is_empty();
-            next.untried = untried;
+            next.watch.awaits_site |= !release.watch.checks.is_empty();
+            begin_watch(&mut next, now);
         }
     }
     next
+}
+
+/// Forgets the observations, because the services have other configurations from now on.
+fn begin_watch(release: &mut Release, now: Timestamp) {
+    release.watch.switched_at = Some(now);
+    release.watch.report = None;
+    release.troubled_at = None;
+    release.untried.clear();
+}
+
+fn keep_waiting(release: &mut Release, wait: Wait, now: Timestamp) {
+    note_trouble(release, &wait, now);
+    if release.result != ReleaseResult::Deploying {
+        return;
+    }
+    if wait.awaited != Awaited::Tasks {
+        release.phase = ReleasePhase::Watching;
+    }
+    match wait.sign {
+        Some(sign) => set_fault(release, sign.cause, Fault::new(&sign.service, sign.reason)),
+        None => clear_fault(release),
+    }
+}
+
+fn note_trouble(release: &mut Release, wait: &Wait, now: Timestamp) {
+    release.troubled_at = wait.is_troubled.then(|| troubled_since(release, now));
+}
+
+fn succeed(release: &mut Release) {
+    set_result(release, ReleaseResult::Succeeded);
+    release.phase = ReleasePhase::Watching;
+    release.watch.awaits_site = false;
+    store_answers(release);
+}
+
+fn fail_by_verdict(release: &mut Release, failure: Failure, rollback: Option<AutomaticRollback>) {
+    // Wrong answers to real requests can't be probed, and those of pages aren't probed for ever.
+    let is_final = rollback.is_some() || failure.cause == FailureCause::Requests;
+    if release.result == ReleaseResult::Failed && !is_final {
+        return;
+    }
+    release.result = ReleaseResult::Failed;
+    release.is_final = is_final;
+    let fault = Fault::new(&failure.service, failure.reason);
+    set_fault(release, failure.cause, fault);
+    store_answers(release);
+    if rollback.is_some() {
+        release.phase = ReleasePhase::Returning;
+        release.rollback = rollback;
+    }
+}
+
+fn rollback_is_judged(release: &mut Release, verdict: Verdict, now: Timestamp) {
+    let problem = match verdict {
+        Verdict::Starting(wait) => return note_trouble(release, &wait, now),
+        Verdict::Passed => Message::default(),
+        // The stored answers show a page that fails.
+        Verdict::Failed(failure) if failure.cause == FailureCause::Requests => Message::default(),
+        Verdict::Failed(failure) => failure.reason.cause().into(),
+    };
+    store_answers(release);
+    enter(release, RollbackStep::Done).problem = release_text(problem);
+}
+
+/// Puts the last answers beside those of the baseline. A rollback may have brought other routes back.
+fn store_answers(release: &mut Release) {
+    let watch = &mut release.watch;
+    let baseline = watch.checks.clone();
+    for check in &mut watch.checks {
+        check.after = SiteAnswer::default();
+    }
+    for page in watch.report.iter().flat_map(|report| &report.pages) {
+        let compared = page.compared_with(&baseline);
+        match watch.checks.iter_mut().find(|check| page.is_at(check)) {
+            Some(check) => *check = compared,
+            None if page.url.is_empty() => {}
+            None => watch.checks.push(compared),
+        }
+    }
 }
 
 fn enter(release: &mut Release, step: RollbackStep) -> &mut AutomaticRollback {
@@ -237,7 +256,7 @@ fn enter(release: &mut Release, step: RollbackStep) -> &mut AutomaticRollback {
 }
 
 /// Returns the start of the present trouble. A leader whose clock was ahead may have stored a time in the future.
-pub(super) fn troubled_since(release: &Release, now: Timestamp) -> Timestamp {
+fn troubled_since(release: &Release, now: Timestamp) -> Timestamp {
     release.troubled_at.unwrap_or(now).min(now)
 }
 
@@ -267,31 +286,6 @@ fn step_has_failed(
     } else {
         set_fault(release, cause, fault);
         release.troubled_at = Some(since);
-    }
-}
-
-fn route_is_closed(release: &mut Release, route: ClosedRoute, now: Timestamp) {
-    if !release.is_applied() {
-        return step_has_failed(release, &Step::TryRoutes, route.fault, false, now);
-    }
-    if release.result != ReleaseResult::Deploying {
-        return;
-    }
-    if route.ready_ms >= route.ready_ms_max {
-        fail(release, FailureCause::Route, route.fault);
-    } else if route.ready_ms >= QUICK_START_MS {
-        set_fault(release, FailureCause::Route, route.fault);
-    }
-}
-
-fn routes_answer(release: &mut Release) {
-    if release.result != ReleaseResult::Deploying || release.cause.is_none() {
-        return;
-    }
-    clear_fault(release);
-    // After the switch, this time belongs to a service's trouble.
-    if !release.is_applied() {
-        release.troubled_at = None;
     }
 }
 
@@ -329,16 +323,21 @@ mod tests {
         }
     }
 
-    fn closed_for(ready_ms: u64) -> Event {
-        let route = ClosedRoute {
-            fault: Fault::new("web", "closed"),
-            ready_ms,
-            ready_ms_max: 60_000,
-        };
-        Event::RoutesTried {
-            untried: vec!["web".into()],
-            closed: Some(route),
+    fn judged(verdict: Verdict) -> Event {
+        Event::Judged {
+            verdict,
+            rollback: None,
         }
+    }
+
+    fn failed(cause: FailureCause) -> Event {
+        judged(Verdict::Failed(Failure {
+            service: "web".into(),
+            cause,
+            reason: "wrong".into(),
+            slots: Vec::new(),
+            extent: crate::judge::Extent::All,
+        }))
     }
 
     /// Applies events to a preparing release, each at its second, and compares the release after each.
@@ -376,13 +375,19 @@ mod tests {
     }
 
     #[test]
-    fn a_new_task_gets_its_start_time_to_open_the_port() {
+    fn a_release_recovers_from_a_closed_route_but_not_from_wrong_answers() {
         check([
             (1, Event::Switched, "Switching Deploying None"),
-            (2, closed_for(1_000), "Switching Deploying None"),
-            (4, closed_for(3_000), "Switching Deploying Route"),
-            (61, closed_for(60_000), "Switching Failed Route"),
-            (70, Event::Worked, "Watching Succeeded None"),
+            (61, failed(FailureCause::Route), "Switching Failed Route"),
+            (70, judged(Verdict::Passed), "Watching Succeeded None"),
+        ]);
+        check([
+            (1, Event::Switched, "Switching Deploying None"),
+            (
+                16,
+                failed(FailureCause::Requests),
+                "Switching Failed Requests final",
+            ),
         ]);
     }
 

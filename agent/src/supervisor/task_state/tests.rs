@@ -432,7 +432,7 @@ fn a_task_that_never_serves_its_route_fails_without_having_been_ready() {
     // The seconds in which it listens at another address, those of its messages, and that of its stop.
     for (elsewhere, messages, stop) in [
         (0..0, &[2][..], 60),
-        (5..99, &[2, 5], 15),
+        (5..99, &[2, 5], 20),
         (0..10, &[2, 10], 60),
     ] {
         let (mut machine, first) = awaiting_routes(None);

@@ -7,6 +7,8 @@ use crate::text::{few, inert, plural, printable_within};
 
 /// Milliseconds that a task gets to become ready, besides the start period of its health check.
 pub const START_TIME_MS: u64 = 60_000;
+/// Milliseconds for which a program that listens may give wrong answers, besides that start period.
+pub const WARM_UP_MS: u64 = 15_000;
 
 impl Route {
     /// Returns the request that a new task must answer, if the route has a health path.
@@ -67,9 +69,7 @@ impl ClosedPort {
                  rather than at an address such as 127.0.0.1"
             )
         } else if open.is_empty() {
-            format!(
-                "has not opened port {port}, or any other. If the program needs more time, set healthcheck.start_period"
-            )
+            format!("has not opened port {port}, or any other")
         } else {
             let others = Vec::from_iter(open.iter().map(ToString::to_string));
             format!(

@@ -313,7 +313,7 @@ impl Waiting<'_> {
         {
             bail!(self.failure(
                 rows.iter().find(|it| it.service.spec.name == route.service),
-                vec![text.into()]
+                vec![message!("{text}"; "if the program needs more time to start, raise healthcheck.start_period")]
             ));
         }
         self.screen.show_wait(&text, trial.ready_ms);

@@ -1,4 +1,4 @@
-//! Plans the return of a failed release's stack, with the rules of a rollback.
+//! Plans the automatic rollback of a failed release, with the rules of a manual one.
 
 use super::Plan;
 use super::switch::as_file;
@@ -8,7 +8,8 @@ use api::state::{Op, State};
 use scheduler::access_rules;
 use scheduler::releases::{Event, record};
 
-/// Returns the transaction that gives all services their configurations of `target`, except those in `stays`.
+/// Returns the transaction that gives the services their configurations of `target`, except those in `stays`. If the failed release
+/// keeps its site, only its failed workers get them.
 ///
 /// # Errors
 /// If `target` needs something that is gone, or that another service has now.
@@ -27,9 +28,20 @@ pub fn automatic_rollback(
         .map(|service| &service.spec)
         .collect();
 
+    let mut rollback = failed.rollback.clone().unwrap_or_default();
+    rollback.stays = stays;
+    if rollback.keeps_site() {
+        // A failed worker may have been meant to take the place of one that still runs.
+        let leaving = failed.leaving.iter();
+        let leaving = leaving.filter_map(|leaving| state.services().get(&leaving.service));
+        rollback
+            .only
+            .extend(leaving.map(|service| service.spec.name.clone()));
+    }
+
     let restored = plan.restored(target, false).services.into_values();
     let mut returning: Vec<ServiceSpec> = restored.map(|service| service.spec).collect();
-    returning.retain(|spec| stays.iter().all(|staying| staying.service != spec.name));
+    returning.retain(|spec| !rollback.leaves_out(&spec.name));
     access_rules::keep(&mut returning, &present);
 
     let mut remaining = returning.clone();
@@ -37,7 +49,7 @@ pub fn automatic_rollback(
         // A route that keeps its new `forward_auth` needs that service.
         let is_new_checker =
             target.service(&spec.name).is_none() && checks_logins(state, &returning, &spec.name);
-        if is_new_checker || stays.iter().any(|staying| staying.service == spec.name) {
+        if is_new_checker || rollback.leaves_out(&spec.name) {
             remaining.push(spec.clone());
         }
     }
@@ -51,7 +63,11 @@ pub fn automatic_rollback(
     );
 
     let mut ops = plan.result()?.ops;
-    ops.extend(record(state, failed, Event::SwitchedBack(stays), at));
+    let event = Event::SwitchedBack {
+        stays: rollback.stays,
+        only: rollback.only,
+    };
+    ops.extend(record(state, failed, event, at));
     Ok(ops)
 }
 

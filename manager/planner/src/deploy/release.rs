@@ -10,6 +10,7 @@ use api::model::{
 };
 use api::state::{Op, State};
 use api::{message, warning};
+use scheduler::judge::Verdict;
 use scheduler::releases::{Event, closed, is_switching_data, restore_point, transition, works};
 use std::collections::BTreeSet;
 
@@ -98,8 +99,9 @@ impl Plan {
         if before.level() >= LEVEL_0_6 {
             release.watch = std::mem::take(&mut self.watch);
             if let Some(measured) = &author.site {
-                watch::add_site(before, &self.state, &mut release, measured);
+                watch::add_site(&self.state, &mut release, measured);
             }
+            self.reply.add_remarks(watch::remarks(before, &release));
         }
         if before.level() >= LEVEL_0_7 {
             release.folder = release_text(&author.folder).to_string();
@@ -130,8 +132,7 @@ impl Plan {
         let mut names = newest.services.iter().map(|spec| &spec.name);
         let has_stopped_service = names.any(|name| self.state.is_stopped(name));
         if newest.result == ReleaseResult::Failed && !has_stopped_service {
-            let untried = changed_routes(&self.state, newest);
-            next = transition(&next, Event::Retried { untried }, self.at);
+            next = transition(&next, Event::Retried, self.at);
         }
         if next != *newest {
             self.ops.push(put(before, next));
@@ -216,7 +217,6 @@ impl Plan {
         let mut release = transition(&release, Event::Switched, self.at);
         release.services = specs(&self.state, &stack, &self.leaving);
         release.leaving = std::mem::take(&mut self.leaving);
-        release.untried = changed_routes(&self.state, &release);
         watch::add_services(before, &self.state, &mut release, self.at);
         // A rollback keeps a number of replicas that was set by hand, but that is no part of a release.
         let mut earlier = before.releases(&stack).map(|it| it.content);
@@ -226,7 +226,11 @@ impl Plan {
             spec.mode = own.map_or(spec.mode, |it| it.mode);
         }
         if works(&self.state, &release, self.at) {
-            release = transition(&release, Event::Worked, self.at);
+            let passed = Event::Judged {
+                verdict: Verdict::Passed,
+                rollback: None,
+            };
+            release = transition(&release, passed, self.at);
             for gone in std::mem::take(&mut release.leaving) {
                 self.push(Op::RemoveService(gone.service));
             }
@@ -275,22 +279,6 @@ fn carry(old: &[Route], new: &[Route], earlier: &mut Vec<Route>) {
     }
 }
 
-/// Returns the services of a release whose routes have not answered with these tasks in the last release that worked.
-fn changed_routes(state: &State, release: &Release) -> Vec<String> {
-    let mut earlier = state.applied_releases(&release.stack);
-    let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
-    let is_changed = |spec: &&ServiceSpec| {
-        let known = worked.and_then(|it| it.service(&spec.name));
-        match known.filter(|it| it.template == spec.template) {
-            _ if spec.mode.replicas() == Some(0) || state.is_stopped(&spec.name) => false,
-            Some(known) => spec.routes_beyond(known).next().is_some(),
-            None => spec.served_routes().next().is_some(),
-        }
-    };
-    let changed = release.services.iter().filter(is_changed);
-    changed.map(|spec| spec.name.clone()).collect()
-}
-
 /// Returns a warning for each `ipv4_address` that is not the address of a service's only container.
 fn virtual_addresses(state: &State, stack: &str) -> Vec<Message> {
     let of_service = |service: &Service| {
@@ -322,30 +310,52 @@ fn virtual_addresses(state: &State, stack: &str) -> Vec<Message> {
         .collect()
 }
 
-pub(super) fn put(state: &State, release: Release) -> Op {
+pub(super) fn put(state: &State, mut release: Release) -> Op {
+    if state.level() < LEVEL_0_7 {
+        release.drop_fields_of_0_7();
+    }
     state.put_record(&release.record_name(), release)
 }
 
-/// Returns the removals of a stack's old releases. These stay: the last one that worked, the one with its data, the one that
-/// the services have, and those to whose time the data can return.
+/// Returns the removals of a stack's old releases, except the pinned ones and those to whose time the data can return.
 fn surplus(state: &State, stack: &str, now: Timestamp) -> Vec<Op> {
-    let mut earlier = state.releases(stack).skip(1).map(|stored| stored.content);
-    let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
-    let point = worked.and_then(|it| restore_point::after(state, it));
-    let pinned = [worked, point, state.applied_releases(stack).next()];
+    let pinned = pinned_releases(state, stack);
     let needed = crate::timeline::retention::needed_releases(state, stack, now);
-    let old = state
+    state
         .releases(stack)
         .skip(RELEASES_KEPT)
-        .filter(|old| !needed.contains(&old.content.number));
-    old.filter(|old| {
-        pinned
-            .iter()
-            .flatten()
-            .all(|it| it.number != old.content.number)
-    })
-    .map(|old| Op::remove_record::<Release>(old.name))
-    .collect()
+        .filter(|old| !needed.contains(&old.content.number))
+        .filter(|old| !pinned.contains(&old.content.number))
+        .map(|old| Op::remove_record::<Release>(old.name))
+        .collect()
+}
+
+/// Returns the numbers of the releases that a rollback may need, however old they are.
+fn pinned_releases(state: &State, stack: &str) -> BTreeSet<u32> {
+    let mut pinned = BTreeSet::new();
+    if let Some(running) = state.applied_releases(stack).next() {
+        pinned.insert(running.number);
+        if let Some(served) = state.served_before(running) {
+            pinned.insert(served.number);
+            pinned.extend(served.returned().map(|rollback| rollback.to));
+        }
+    }
+
+    let succeeded: Vec<&Release> = state
+        .releases(stack)
+        .skip(1)
+        .map(|stored| stored.content)
+        .filter(|release| release.result == ReleaseResult::Succeeded)
+        .collect();
+    // A release succeeds although its site is down, if that was down before it. Only an earlier one may have undamaged data.
+    let with_working_site = succeeded
+        .iter()
+        .find(|release| !release.watch.checks.iter().any(|check| check.after.fails()));
+    for release in succeeded.first().into_iter().chain(with_working_site) {
+        pinned.insert(release.number);
+        pinned.extend(restore_point::after(state, release).map(|point| point.number));
+    }
+    pinned
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use super::switch::as_file;
 use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, warnings};
 use crate::refusal::{OLD_MANAGER, Refusal};
+use crate::release::rollback::at_risk;
 use crate::{lookup, volumes};
 use api::model::{
     Feature, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult,
@@ -40,11 +41,12 @@ impl Rollback<'_> {
     ///
     /// # Errors
     /// If it is not kept.
-    pub fn target<'a>(&'a self, state: &'a State) -> Result<&'a Release, Refusal> {
-        match &self.ran {
-            Some(ran) => Ok(ran),
-            None => lookup::rollback_target(state, self.stack, self.to),
+    pub fn target(&self, state: &State) -> Result<Release, Refusal> {
+        if let Some(ran) = &self.ran {
+            return Ok(ran.clone());
         }
+        let release = lookup::rollback_target(state, self.stack, self.to)?;
+        Ok(state.as_served(release))
     }
 }
 
@@ -59,9 +61,10 @@ pub fn rollback(
     at: Timestamp,
     mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
-    let release = request.target(state)?;
+    let release = &request.target(state)?;
     let mut plan = Plan::new(state, at, false);
     plan.may_prepare = !request.is_offline;
+    plan.watch.built.clone_from(&release.watch.built);
     let stored = lookup::release(state, request.stack, release.number)?;
     for spec in release
         .services
@@ -111,7 +114,8 @@ pub fn rollback(
         plan.reply.add_remark(note);
     }
     if !request.with_data {
-        plan.reply.add_remarks(overridden_stays(state, release));
+        plan.reply.add_remarks(data_warnings(state, release));
+        plan.reply.add_remarks(migration_warning(state, release));
     }
     if state.services_of_stack(name).next().is_none() {
         plan.reply
@@ -179,23 +183,39 @@ pub(super) fn snapshots_of_other_releases(
     notes.collect()
 }
 
-/// Warns about each service that the cluster has not returned by itself, because of its data.
-fn overridden_stays(state: &State, target: &Release) -> Vec<Message> {
-    let last = state
-        .applied_releases(&target.stack)
-        .next()
-        .filter(|last| last.number != target.number);
-    let stays = last
-        .and_then(Release::returned)
-        .into_iter()
-        .flat_map(|back| &back.stays);
-    let warnings = stays.map(|staying| {
+/// Warns about each service that an automatic rollback would leave out, because of its data.
+fn data_warnings(state: &State, target: &Release) -> Vec<Message> {
+    let Some(running) = state.applied_releases(&target.stack).next() else {
+        return Vec::new();
+    };
+    let warnings = at_risk(state, running, target).into_iter().map(|staying| {
         warning!(
             "service {} goes back too, although release {} may be unable to use the files that it has written at {}",
             staying.service, target.number, staying.path
         )
     });
     warnings.collect()
+}
+
+/// Warns if the code of `target` will meet a database that a later release has migrated.
+fn migration_warning(state: &State, target: &Release) -> Option<Message> {
+    let migrations: Vec<&str> = state
+        .services_of_stack(&target.stack)
+        .filter(|job| state.is_awaited_job(job) && !target.has(&job.spec.name, &job.spec.template))
+        .filter(|job| {
+            let mut tasks = state.tasks_of_service(job.id);
+            tasks.any(|task| state.is_current(job, task) && task.has_started())
+        })
+        .map(|job| job.spec.name.as_str())
+        .collect();
+    if migrations.is_empty() {
+        return None;
+    }
+    Some(warning!(
+        "the migration {} has run since release {}, and is not undone",
+        api::text::few(migrations),
+        target.number
+    ))
 }
 
 /// Warns about each volume that has gone since its stack was removed, and that the rollback doesn't restore.

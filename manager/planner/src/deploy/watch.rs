@@ -1,11 +1,14 @@
-//! Collects the facts by which a new release is judged.
+//! Stores the baseline by which a new release, or the update of a single service, is judged.
 
 use crate::site::{self, Measurement};
 use api::model::{
-    LEVEL_0_6, Release, ReleaseResult, ReleaseWatch, RollbackStep, SiteCheck, StackSpec, Timestamp,
+    FailureAction, LEVEL_0_6, LEVEL_0_7, Message, PageReport, Release, ReleaseResult, ReleaseWatch,
+    Service, ServiceSpec, SiteCheck, StackSpec, Timestamp, UpdateWatch,
 };
-use api::state::State;
-use scheduler::releases::verdict::{broken_services, changed_services};
+use api::state::{Op, State};
+use api::{message, warning};
+use scheduler::judge::baseline::{broken_services, changed_services, serves_despite_failure};
+use scheduler::judge::observe;
 
 /// Returns the facts that only the Compose file has.
 pub(super) fn of_file(stack: &StackSpec) -> ReleaseWatch {
@@ -22,58 +25,68 @@ pub(super) fn of_file(stack: &StackSpec) -> ReleaseWatch {
 }
 
 /// Adds the routes and ports of a release, each with its answer before the release. Leaves out the services that are stopped `after` it.
-pub(super) fn add_site(
-    before: &State,
-    after: &State,
-    release: &mut Release,
-    measured: &Measurement,
-) {
-    // A site that the last release has broken would otherwise excuse this one.
-    let last = before.applied_releases(&release.stack).next();
-    let unfinished = last
-        .filter(|last| may_break_site(before, last))
-        .map(|last| &last.watch);
-
-    let watch = &mut release.watch;
+pub(super) fn add_site(after: &State, release: &mut Release, measured: &Measurement) {
     let running = release
         .services
         .iter()
         .filter(|spec| !after.is_stopped(&spec.name));
-    let checks: Vec<SiteCheck> = running.flat_map(site::checks_of).collect();
-    for mut check in checks.iter().cloned() {
-        check.before = measured.answer(former_address(&check, &checks, measured).unwrap_or(&check));
-        let mut earlier = unfinished.iter().flat_map(|watch| &watch.checks);
-        if let Some(earlier) =
-            earlier.find(|earlier| earlier.is_at(&check) && earlier.before.works())
-        {
-            check.before = earlier.before;
-        }
-        if !check.url.is_empty() || check.before.works() {
-            watch.checks.push(check);
-        }
-    }
-    watch.listened = unfinished
-        .map(|watch| watch.listened.clone())
-        .unwrap_or_default();
-    watch.listened.extend(measured.ports.iter().cloned());
-    watch.listened.sort_by(|a, b| a.service.cmp(&b.service));
-    watch.listened.dedup_by(|a, b| a.service == b.service);
-    watch.awaits_site = !watch.checks.is_empty();
+    release.watch.checks = baseline_pages(running, measured);
+    release.watch.listened.clone_from(&measured.ports);
+    release.watch.awaits_site = true;
+    add_pages_of_target(after, release);
 }
 
-/// Returns the route that a new one replaces, if the release only gives it another host name or scheme.
+/// Lets a manual rollback fail unless it brings back the pages that worked in its target. A rollback that succeeds makes the next
+/// one go further back, which for `--data` would lose more than the user meant.
+fn add_pages_of_target(state: &State, release: &mut Release) {
+    let target = state
+        .applied_releases(&release.stack)
+        .find(|earlier| Some(earlier.number) == release.restores);
+    for earlier in target.iter().flat_map(|target| &target.watch.checks) {
+        let mut own = release.watch.checks.iter_mut();
+        if let Some(check) = own.find(|check| check.is_at(earlier))
+            && !check.before.works()
+            && earlier.after.works()
+        {
+            check.before = earlier.after;
+        }
+    }
+}
+
+/// Returns the routes of some services, and their published ports that listen now, each with its present answer.
+fn baseline_pages<'a>(
+    specs: impl Iterator<Item = &'a ServiceSpec>,
+    measured: &Measurement,
+) -> Vec<SiteCheck> {
+    let all: Vec<SiteCheck> = specs.flat_map(site::checks_of).collect();
+    let mut pages = Vec::new();
+    for check in &all {
+        let present = measured.pages.iter().find(|page| page.is_at(check));
+        let present = present.or_else(|| former_address(check, &all, measured));
+        let before = present.map(|page| page.answer).unwrap_or_default();
+        if !check.url.is_empty() || before.works() {
+            pages.push(SiteCheck {
+                before,
+                ..check.clone()
+            });
+        }
+    }
+    pages
+}
+
+/// Returns the route that a new one replaces, if the update only gives it another host name or scheme.
 fn former_address<'a>(
     check: &SiteCheck,
     all: &[SiteCheck],
     measured: &'a Measurement,
-) -> Option<&'a SiteCheck> {
-    if check.url.is_empty() || measured.checks.iter().any(|old| old.is_at(check)) {
+) -> Option<&'a PageReport> {
+    if check.url.is_empty() {
         return None;
     }
     let mut dropped = measured
-        .checks
+        .pages
         .iter()
-        .filter(|old| !old.url.is_empty() && !all.iter().any(|new| new.is_at(old)));
+        .filter(|old| !old.url.is_empty() && !all.iter().any(|new| old.is_at(new)));
     dropped.find(|old| old.service == check.service && path_of(&old.url) == path_of(&check.url))
 }
 
@@ -81,32 +94,106 @@ fn path_of(url: &str) -> Option<&str> {
     url.splitn(4, '/').nth(3)
 }
 
-/// Returns true if a release that has not worked may be the reason why the site fails now.
-fn may_break_site(state: &State, release: &Release) -> bool {
-    let is_undone = release.returned().is_some_and(|back| {
-        back.step == RollbackStep::Done && back.stays.is_empty() && back.problem.is_empty()
-    }) && !release
-        .watch
-        .checks
-        .iter()
-        .any(|check| check.has_regressed());
-    matches!(
-        release.result,
-        ReleaseResult::Deploying | ReleaseResult::Failed
-    ) && !is_undone
-        && !state.is_mended(release)
-}
-
-/// Adds the services that a switch changes, and those that fail already. `after` has the last result of the earlier releases.
+/// Adds the release that has served so far, the services that a switch changes, and those that fail already.
+///
+/// `after` has the last result of the earlier releases.
 pub(super) fn add_services(before: &State, after: &State, release: &mut Release, now: Timestamp) {
     if before.level() < LEVEL_0_6 {
         return;
     }
-    let worked = after
-        .applied_releases(&release.stack)
-        .find(|earlier| earlier.result == ReleaseResult::Succeeded);
-    release.watch.changed = changed_services(before, release, worked);
-    if let Some(worked) = worked {
-        release.watch.broken_before = broken_services(before, release, worked, now);
+    if before.level() >= LEVEL_0_7 {
+        release.watch.served_before = served_despite_failure(before, after, release, now);
     }
+    let served = after
+        .served_before(release)
+        .map(|served| after.as_served(served));
+    release.watch.changed = changed_services(before, release, served.as_ref());
+    if let Some(served) = &served {
+        release.watch.broken_before = broken_services(before, release, served, now);
+    }
+    release.watch.awaits_site &= observe::release(after, release, now).may_need_probes();
+}
+
+/// Returns the number of the release that runs before `next`, if its site works although a worker has failed.
+fn served_despite_failure(
+    before: &State,
+    after: &State,
+    next: &Release,
+    now: Timestamp,
+) -> Option<u32> {
+    let last = after
+        .applied_releases(&next.stack)
+        .find(|earlier| earlier.number < next.number && earlier.undone().is_none())?;
+    let has_failure = last.result == ReleaseResult::Failed || !last.watch.crashing.is_empty();
+    (has_failure && serves_despite_failure(before, last, next, now)).then_some(last.number)
+}
+
+/// Returns the remarks about the judging of a new release. `before` is the state without it.
+pub(super) fn remarks(before: &State, release: &Release) -> Vec<Message> {
+    let mut remarks = Vec::new();
+    if before.level() < LEVEL_0_7 && !release.watch.checks.is_empty() {
+        remarks.push(warning!(
+            "the pages of this release are not checked, because a manager runs an earlier version"
+        ));
+    }
+    for spec in &release.services {
+        let name = &spec.name;
+        if before.service_by_name(name).is_none() && could_stay(release, spec) {
+            remarks.push(message!(
+                "service {name} writes to a volume, so a new image of it is not rolled back automatically";
+                "if it is your own application, set failure_action: rollback under deploy.update_config"
+            ));
+        }
+    }
+    remarks
+}
+
+/// Returns true if a routed service would stay on a new image that fails (rule 5), and the file doesn't ask for that.
+fn could_stay(release: &Release, spec: &ServiceSpec) -> bool {
+    let mounts = &spec.template.container.mounts;
+    spec.served_routes().next().is_some()
+        && mounts.iter().any(|mount| mount.is_writable_data())
+        && release.watch.may_roll_back.contains(&spec.name)
+        && !release.watch.built.contains(&spec.name)
+        && spec.update.failure_action != FailureAction::Rollback
+}
+
+/// Returns a service with its next configuration, if a transaction replaces its tasks, and the update can have a baseline.
+fn replaced_service<'a>(state: &'a State, ops: &'a [Op]) -> Option<(&'a Service, &'a ServiceSpec)> {
+    if state.level() < LEVEL_0_7 {
+        return None;
+    }
+    ops.iter().rev().find_map(|op| {
+        let Op::UpdateService { id, spec, .. } = op else {
+            return None;
+        };
+        let old = state.services().get(id)?;
+        let has_new_tasks = spec.template != old.spec.template || spec.ports != old.spec.ports;
+        (has_new_tasks && !spec.job).then_some((old.as_ref(), spec.as_ref()))
+    })
+}
+
+/// Returns the service that has to be measured before the transaction of [`super::single`].
+#[must_use]
+pub fn service_to_measure<'a>(state: &'a State, ops: &'a [Op]) -> Option<&'a Service> {
+    replaced_service(state, ops).map(|(service, _)| service)
+}
+
+/// Returns the change that stores the baseline of a single service's update, which `ops` begin `at` this time.
+#[must_use]
+pub fn update_baseline(
+    state: &State,
+    ops: &[Op],
+    measured: &Measurement,
+    at: Timestamp,
+) -> Option<Op> {
+    let (_, spec) = replaced_service(state, ops)?;
+    let watch = UpdateWatch {
+        started_at: at,
+        checks: baseline_pages([spec].into_iter(), measured),
+        listened: measured.ports.clone(),
+        report: None,
+    };
+    let has_listened = watch.listened.iter().any(|ports| !ports.open.is_empty());
+    (has_listened || !watch.checks.is_empty()).then(|| state.put_record(&spec.name, watch))
 }

@@ -1,12 +1,14 @@
 //! Describes the stored result of a release, for `deploy`, `status` and the dashboard alike.
 
+use crate::lookup;
 use api::model::{
     AnswerKind, AutomaticRollback, Message, Release, ReleaseResult, RollbackStep, SiteCheck,
     StayingService,
 };
 use api::state::State;
 use api::text::few;
-use api::{message, warning};
+use api::{advice, message, warning};
+use scheduler::releases::restore_point;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Largest number of routes and ports in one line.
@@ -24,24 +26,52 @@ pub fn lines(state: &State, release: &Release) -> Vec<Message> {
                     .iter()
                     .map(|staying| of_staying(release, back, staying)),
             );
-            let is_down = !back.problem.is_empty()
-                || release.watch.checks.iter().any(SiteCheck::has_regressed);
-            if is_down && release.restore_point().next().is_some() {
-                lines.push(message!(
-                    "the volumes have kept their present data";
-                    "if release {} can't read that, return the data too: {command}", back.to => stack_rollback_data(back.to.into(), &release.stack)
-                ));
-            }
+            lines.extend(of_data(state, release, back));
             lines
         }
         None => running_versions(state, &release.stack),
     }
 }
 
+/// Describes the data that the earlier release meets, if a migration has run or the site still fails.
+fn of_data(state: &State, release: &Release, rollback: &AutomaticRollback) -> Option<Message> {
+    let to = rollback.to;
+    let migrations = few(rollback.migrations.iter().map(String::as_str));
+    let is_down =
+        !rollback.problem.is_empty() || release.watch.checks.iter().any(SiteCheck::has_regressed);
+    let has_restore_point = lookup::release(state, &release.stack, to)
+        .is_ok_and(|target| restore_point::of_rollback(state, target).is_ok());
+
+    let line = if rollback.step == RollbackStep::Refused {
+        return None;
+    } else if rollback.keeps_site() {
+        message!(
+            "the other services stay on release {}, because the migration {migrations} has run and the site works",
+            release.number
+        )
+    } else if !migrations.is_empty() {
+        message!(
+            "the migration {migrations} has run, and is not undone: release {to} uses the migrated data"
+        )
+    } else if is_down && has_restore_point {
+        message!("the volumes have kept their present data")
+    } else {
+        return None;
+    };
+    if !has_restore_point {
+        return Some(line);
+    }
+    Some(line.and(advice!(
+        "if release {to} can't use that data, return to the restore point: {command}" => stack_rollback_data(to.into(), &release.stack)
+    )))
+}
+
 fn of_rollback(release: &Release, back: &AutomaticRollback) -> Message {
     let to = back.to;
     let problem = back.problem.cause();
-    let stack = if back.stays.is_empty() {
+    let stack = if back.keeps_site() {
+        format!("service {}", few(back.only.iter().map(String::as_str)))
+    } else if back.stays.is_empty() {
         format!("stack {}", release.stack)
     } else {
         format!("the rest of stack {}", release.stack)
@@ -143,6 +173,13 @@ pub fn warnings(release: &Release) -> Vec<Message> {
         return Vec::new();
     }
     let mut warnings: Vec<Message> = release.watch.checks.iter().filter_map(of_check).collect();
+    let report = release.watch.report.iter();
+    for failed in report.filter_map(|report| report.failed_requests.as_ref()) {
+        warnings.push(warning!(
+            "{}, although it worked before the release",
+            failed.text()
+        ));
+    }
     if !release.watch.broken_before.is_empty() {
         let names = few(release.watch.broken_before.iter().map(String::as_str));
         warnings.push(warning!(
@@ -155,17 +192,19 @@ pub fn warnings(release: &Release) -> Vec<Message> {
 fn of_check(check: &SiteCheck) -> Option<Message> {
     let SiteCheck { before, after, .. } = check;
     let title = check.title();
-    match after.status {
-        503 => Some(warning!(
-            "{title} {after}, which counts as a maintenance page"
-        )),
-        404 if before.works() && before != after => Some(warning!(
-            "{title} {before} before the release, and {after} after it"
-        )),
-        _ if after.fails() && before.fails() => Some(warning!(
-            "{title} {after}, and failed before the release too"
-        )),
-        _ if after.fails() => Some(warning!("{title} {after}")),
-        _ => None,
-    }
+    let redirect = check.redirect_note();
+    let is_new = before.kind == AnswerKind::Untried;
+    let warning = match after.status {
+        503 => warning!("{title} {after}{redirect}, which counts as a maintenance page"),
+        401 | 403 | 404 if before.works() && before != after => {
+            warning!("{title} {before} before the release, and {after} after it{redirect}")
+        }
+        403 if is_new => warning!("{title} {after}{redirect}"),
+        _ if !after.fails() => return None,
+        _ if before.fails() => {
+            warning!("{title} {after}{redirect}, and failed before the release too")
+        }
+        _ => warning!("{title} {after}{redirect}"),
+    };
+    Some(warning.and(check.usual_fix()))
 }

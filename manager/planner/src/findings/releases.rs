@@ -78,7 +78,7 @@ fn final_failure(
     let is_undone = release
         .rollback
         .as_ref()
-        .is_some_and(|back| back.step != RollbackStep::Refused && back.stays.is_empty());
+        .is_some_and(|back| back.step != RollbackStep::Refused && back.is_whole());
     // An alert waits for the result of the rollback.
     let severity = if release.is_returning() {
         Severity::Note
@@ -140,7 +140,6 @@ fn failure(
     let restored = release.data.iter().filter(|it| it.restored.is_some());
     let restored = few(restored.map(|it| it.volume.as_str()));
     let is_closed = release.cause == FailureCause::Route
-        && release.untried.contains(&release.culprit)
         && state
             .service_by_name(&release.culprit)
             .is_some_and(|it| it.update.iter().all(|it| it.cause.is_none()));

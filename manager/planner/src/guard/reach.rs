@@ -83,7 +83,8 @@ impl<'a> Reach<'a> {
             RecordKind::KeptCopy
             | RecordKind::StackClone
             | RecordKind::RemovedStack
-            | RecordKind::Timeline => {}
+            | RecordKind::Timeline
+            | RecordKind::UpdateWatch => {}
         }
     }
 

@@ -5,7 +5,6 @@ pub mod backups;
 pub mod failure;
 pub mod moves;
 pub mod restores;
-pub mod route_watch;
 pub mod standbys;
 
 use agenda::History;

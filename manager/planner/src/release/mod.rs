@@ -5,7 +5,6 @@ pub mod rollback;
 pub mod routes;
 pub mod suspects;
 mod switch;
-pub mod watch;
 
 pub use switch::Switch;
 

@@ -13,9 +13,7 @@ pub fn tasks<'a>(state: &'a State, release: &Release) -> Vec<&'a Task> {
         return Vec::new();
     }
     let names = match release.cause {
-        FailureCause::Requests | FailureCause::Route => {
-            super::watch::suspects(release, &release.culprit)
-        }
+        FailureCause::Requests | FailureCause::Route => changed_servers(release),
         FailureCause::Crash | FailureCause::Job => vec![release.culprit.as_str()],
         _ => Vec::new(),
     };
@@ -24,6 +22,23 @@ pub fn tasks<'a>(state: &'a State, release: &Release) -> Vec<&'a Task> {
         .filter_map(|name| last_task(state, release, name))
         .take(SERVICES_MAX)
         .collect()
+}
+
+/// Returns the judge's suspect, and then the other changed services that may have failed a request.
+fn changed_servers(release: &Release) -> Vec<&str> {
+    let watch = &release.watch;
+    let mut names = vec![release.culprit.as_str()];
+    for name in watch.changed.difference(&watch.broken_before) {
+        let is_job = release.service(name).is_none_or(|spec| spec.job);
+        let had_no_port = watch
+            .listened
+            .iter()
+            .any(|ports| ports.service == *name && ports.open.is_empty());
+        if *name != release.culprit && !is_job && !had_no_port {
+            names.push(name);
+        }
+    }
+    names
 }
 
 fn last_task<'a>(state: &'a State, release: &Release, name: &str) -> Option<&'a Task> {

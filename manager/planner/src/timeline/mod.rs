@@ -29,7 +29,7 @@ pub fn ran_at(state: &State, stack: &str, at: Timestamp) -> Result<Release, Refu
     };
     let mut entry = &entries[index];
     // Nobody wants a release back that the cluster has undone. The version after its rollback has worked with the same data.
-    if release_of(state, stack, entry).is_some_and(|release| release.returned().is_some()) {
+    if release_of(state, stack, entry).is_some_and(|release| release.undone().is_some()) {
         let undone = entry.release;
         let mut others = entries[index..].iter().chain(entries[..index].iter().rev());
         entry = others

@@ -56,7 +56,7 @@ fn next_entry(
     now: Timestamp,
 ) -> Option<TimelineEntry> {
     let applied = state.applied_releases(stack).next()?;
-    let number = applied.returned().map_or(applied.number, |back| back.to);
+    let number = applied.undone().map_or(applied.number, |back| back.to);
     let base = state
         .releases(stack)
         .find(|stored| stored.content.number == number)?;

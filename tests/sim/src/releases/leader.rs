@@ -10,7 +10,8 @@ use api::state::Op;
 use planner::jobs::agenda::{Agenda, Task};
 use planner::jobs::failure::{Cause, Failure};
 use planner::jobs::{Rules, restores};
-use planner::release::{self, Report, Switch, restore_point, routes, watch};
+use planner::release::{self, Report, Switch, restore_point, routes};
+use planner::watch;
 use scheduler::releases::steps::Step;
 use scheduler::volumes::restores::volumes_of;
 use std::collections::BTreeMap;
@@ -109,10 +110,7 @@ impl World {
             Step::Switch => return None,
             Step::Return => Ok(self.switch_back(release.content)),
             Step::TryRoutes => {
-                if routes::awaits_tasks(state, release.content, now) {
-                    return None;
-                }
-                let mut checks = routes::due(state, release.content, now);
+                let mut checks = routes::due(state, release.content);
                 for check in &mut checks {
                     check.port = self.trial(release.content, check.service, check.route);
                 }

@@ -5,7 +5,7 @@ use super::history::Flaw;
 use super::world::World;
 use crate::edits::Checked;
 use crate::edits::cluster::is_up;
-use api::model::{Reason, Task, TaskId, TaskState, TaskStatus, Timestamp};
+use api::model::{Reason, Task, TaskId, TaskState, TaskStatus, Timestamp, WARM_UP_MS};
 use api::state::State;
 use planner::dispatch::statuses::news;
 
@@ -15,8 +15,6 @@ const DATABASE_START_MS: u64 = 4_000;
 const STOP_MS: u64 = 500;
 /// Time after which a health check has failed too often.
 const UNHEALTHY_MS: u64 = 16_000;
-/// Time for which a node lets a task listen on its route's port at another address only.
-const LOOPBACK_MS: u64 = 10_000;
 /// Time for which a running application outlasts data that it can't read. A good release replaces it sooner.
 const UNREADABLE_MS: u64 = 18_000;
 
@@ -213,7 +211,7 @@ impl World {
                 }
             } else if let Some(port) = port.filter(|port| !self.accepts(task.id, *port)) {
                 let limit_ms = match self.files[&own.version].flaw {
-                    Some(Flaw::Loopback) => START_MS + LOOPBACK_MS,
+                    Some(Flaw::Loopback) => START_MS + WARM_UP_MS,
                     _ => template.start_time_ms(),
                 };
                 if self.is_due(own.started_at.plus_ms(limit_ms)) {

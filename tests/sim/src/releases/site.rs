@@ -7,16 +7,25 @@ use crate::edits::cluster::is_up;
 use api::model::{AnswerKind, Release, SiteAnswer};
 use api::proto::ProbeTaskReply;
 use api::state::Op;
-use planner::release::{rollback, watch};
-use planner::site::{Measurement, Probe, probes};
+use planner::release::rollback;
+use planner::site::{Measurement, Probe, baseline_probes};
+use planner::watch;
 
 /// Pause between two looks at a watched release.
 const TICK_MS: u64 = 500;
 const MEMBER_PORT: u16 = 5432;
 
 impl World {
+    /// Returns the baseline of the stack.
     pub fn measure(&self) -> Measurement {
-        let mut all = probes(&self.cluster.state, STACK, &[]);
+        let state = &self.cluster.state;
+        let probes = state
+            .services_of_stack(STACK)
+            .flat_map(|service| baseline_probes(state, service));
+        self.answer(probes.collect())
+    }
+
+    fn answer(&self, mut all: Vec<Probe<'_>>) -> Measurement {
         for probe in all
             .iter_mut()
             .filter(|probe| is_up(&self.cluster.state, probe.node))
@@ -52,7 +61,7 @@ impl World {
         Some(reply)
     }
 
-    /// Follows `jobs::site_watch`. Returns the transaction with the result, once there is one.
+    /// Follows `jobs::site_watch`. Returns the transaction with a report, once there is a new one.
     pub fn watch_site(
         &mut self,
         job: &watch::Job,
@@ -61,15 +70,13 @@ impl World {
         let now = self.now();
         self.is_due(now.plus_ms(TICK_MS));
         let state = &self.cluster.state;
-        let release = job.release(state)?;
-        if !watcher.is_probe_due(state, release, now) {
-            return None;
-        }
-        let result = watcher.note_probes(state, release, &self.measure(), now)?;
-        Some(job.complete(state, result, now))
+        let watched = job.watched(state, now)?;
+        let measured = self.answer(watcher.begin_round(&watched)?);
+        let report = watcher.end_round(watched, measured)?;
+        Some(job.store(state, report, now))
     }
 
-    /// Follows `jobs::rollback`.
+    /// Follows `jobs::automatic_rollback`.
     pub fn switch_back(&mut self, failed: &Release) -> Vec<Op> {
         let cluster = &mut self.cluster;
         let mut compared = rollback::comparisons(&cluster.state, failed);

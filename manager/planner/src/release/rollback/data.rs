@@ -1,4 +1,4 @@
-//! Finds the services that stay on a failed release's version because of their data.
+//! Finds the services that stay on a failed release's version because of their data: rule 5 of [`scheduler::judge`].
 //!
 //! A service stays if files have changed at a path that is *at risk*:
 //!
@@ -11,7 +11,7 @@ use api::model::{
     ServiceId, ServiceSpec, StayingService, Task, TaskId, TaskState, Timestamp,
 };
 use api::state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Time that a new task gets for its first writes. A comparison before those would miss a migration at its start.
@@ -36,6 +36,16 @@ struct Risk<'a> {
     reader: Option<&'a ServiceSpec>,
 }
 
+impl Risk<'_> {
+    fn staying(&self) -> StayingService {
+        StayingService {
+            service: self.service.spec.name.clone(),
+            path: self.path.to_owned(),
+            is_new_data: self.reader.is_none(),
+        }
+    }
+}
+
 /// A task since the working release that has had the data of a [`Risk`] at this path.
 struct Writer<'a> {
     task: &'a Task,
@@ -45,11 +55,7 @@ struct Writer<'a> {
 /// Returns the tasks whose nodes have to compare their volumes.
 #[must_use]
 pub fn comparisons(state: &State, failed: &Release) -> Vec<Comparison> {
-    let tasks: BTreeMap<TaskId, &Task> = all_writers(state, failed)
-        .iter()
-        .map(|writer| (writer.task.id, writer.task))
-        .collect();
-    let comparisons = tasks.into_values().filter_map(|task| {
+    let comparisons = writing_tasks(state, failed).into_iter().filter_map(|task| {
         Some(Comparison {
             task: task.id,
             service: task.service,
@@ -64,24 +70,53 @@ pub fn comparisons(state: &State, failed: &Release) -> Vec<Comparison> {
 /// Returns true while the first new task of a slot has only just started, or a new leader has no heartbeat of its node yet.
 #[must_use]
 pub fn awaits_starts(state: &State, failed: &Release, now: Timestamp) -> bool {
-    all_writers(state, failed)
-        .iter()
-        .any(|Writer { task, .. }| {
-            let node = task.node.and_then(|id| state.nodes().get(&id));
-            let is_new = now.since_ms(task.meta.updated_at.or_long_ago(now)) < FIRST_WRITES_MS;
-            (is_new && task.restarts == 0 && !task.status.state.is_ended())
-                || node.is_some_and(|node| node.status.state == NodeState::Unknown)
-        })
+    writing_tasks(state, failed).iter().any(|task| {
+        let node = task.node.and_then(|id| state.nodes().get(&id));
+        let is_new = now.since_ms(task.meta.updated_at.or_long_ago(now)) < FIRST_WRITES_MS;
+        (is_new && task.restarts == 0 && !task.status.state.is_ended())
+            || node.is_some_and(|node| node.status.state == NodeState::Unknown)
+    })
 }
 
-fn all_writers<'a>(state: &'a State, failed: &'a Release) -> Vec<Writer<'a>> {
+/// Returns the tasks that have had data which is at risk, each once.
+fn writing_tasks<'a>(state: &'a State, failed: &Release) -> Vec<&'a Task> {
     let Ok(target) = super::target(state, failed) else {
         return Vec::new();
     };
-    risks(state, failed, target)
+    let ids: BTreeSet<TaskId> = risks_of_rollback(state, failed, &target)
         .iter()
-        .flat_map(|risk| writers(state, target, risk))
+        .flat_map(|risk| writers(state, &target, risk))
+        .map(|writer| writer.task.id)
+        .collect();
+    ids.iter()
+        .filter_map(|id| state.tasks().get(id))
+        .map(AsRef::as_ref)
         .collect()
+}
+
+/// Returns the risks of the services that an automatic rollback concerns.
+fn risks_of_rollback<'a>(
+    state: &'a State,
+    failed: &'a Release,
+    target: &'a Release,
+) -> Vec<Risk<'a>> {
+    let mut risks = risks(state, failed, target);
+    if let Some(rollback) = &failed.rollback {
+        risks.retain(|risk| !rollback.leaves_out(&risk.service.spec.name));
+    }
+    risks
+}
+
+/// Returns the services that an automatic rollback from `running` to `target` would leave out. A manual one warns about them.
+#[must_use]
+pub fn at_risk(state: &State, running: &Release, target: &Release) -> Vec<StayingService> {
+    let mut services: Vec<StayingService> = risks(state, running, target)
+        .iter()
+        .filter(|risk| is_written(state, target, risk, &[]))
+        .map(Risk::staying)
+        .collect();
+    services.dedup_by(|a, b| a.service == b.service);
+    services
 }
 
 /// Returns the services that stay.
@@ -95,11 +130,9 @@ pub(super) fn staying(
     compared: &[Comparison],
 ) -> Result<Vec<StayingService>, Refusal> {
     let mut stays = Vec::new();
-    for risk in risks(state, failed, target) {
+    for risk in risks_of_rollback(state, failed, target) {
         let name = &risk.service.spec.name;
-        if !has_run_before(state, target, name)
-            && !has_changed(&risk, &writers(state, target, &risk), compared)
-        {
+        if !is_written(state, target, &risk, compared) {
             continue;
         }
         if let Some(reader) = risk.reader.filter(|reader| reader.name != *name) {
@@ -108,14 +141,16 @@ pub(super) fn staying(
                 risk.path, reader.name
             )));
         }
-        stays.push(StayingService {
-            service: name.clone(),
-            path: risk.path.to_owned(),
-            is_new_data: risk.reader.is_none(),
-        });
+        stays.push(risk.staying());
     }
     stays.dedup_by(|a, b| a.service == b.service);
     Ok(stays)
+}
+
+/// Returns true if a version after the target's may have changed the files of a risk.
+fn is_written(state: &State, target: &Release, risk: &Risk<'_>, compared: &[Comparison]) -> bool {
+    has_run_before(state, target, &risk.service.spec.name)
+        || has_changed(risk, &writers(state, target, risk), compared)
 }
 
 /// Returns true if a release between the target and the failed one has left a service running on another version.
@@ -166,18 +201,15 @@ fn risks<'a>(state: &'a State, failed: &'a Release, target: &'a Release) -> Vec<
     let mut risks = Vec::new();
     for service in state.services_of_stack(&failed.stack) {
         let spec = &service.spec;
-        let has_returned = service.is_halted()
-            && state.fallback(service).is_some()
-            && service.may_return_all()
-            && !has_run_before(state, target, &spec.name);
-        if spec.job || has_returned || spec.update.failure_action == FailureAction::Rollback {
+        if spec.job || spec.update.failure_action == FailureAction::Rollback {
             continue;
         }
+        let is_built = failed.watch.built.contains(&spec.name);
         for (path, source) in data_paths(state, service) {
             let reader = reader(failed, target, spec, source);
             let is_at_risk = match reader {
                 Some(reader) => {
-                    has_other_image(reader, spec) && !is_own_application(failed, spec, path)
+                    has_other_image(reader, spec) && (!is_built || may_extend_database(spec, path))
                 }
                 // The nodes set an anonymous volume aside.
                 None => {
@@ -254,16 +286,15 @@ fn has_other_image(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     }
 }
 
-/// Returns true for an image that the stack builds, unless it has a `VOLUME` at the path, as one that extends a database does.
-fn is_own_application(failed: &Release, spec: &ServiceSpec, path: &str) -> bool {
+/// Returns true if an image has a `VOLUME` at a path, as one that extends a database does, or if that is unknown.
+fn may_extend_database(spec: &ServiceSpec, path: &str) -> bool {
     let pinned = spec.template.container.pinned_image.as_ref();
     let Some(declared) = pinned.and_then(|image| image.volumes.as_ref()) else {
-        return false;
+        return true;
     };
-    failed.watch.built.contains(&spec.name)
-        && !declared.iter().any(|volume| {
-            Path::new(volume).starts_with(path) || Path::new(path).starts_with(volume)
-        })
+    declared
+        .iter()
+        .any(|volume| Path::new(volume).starts_with(path) || Path::new(path).starts_with(volume))
 }
 
 /// Returns the tasks of all services, also of jobs, that have had the data with another configuration than the target's.

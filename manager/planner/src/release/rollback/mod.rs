@@ -1,8 +1,8 @@
-//! Returns the stack of a failed release to the last working one.
+//! Rolls a failed release back to the one that served before it: rules 4 and 5 of [`scheduler::judge`].
 
 mod data;
 
-pub use data::{Comparison, awaits_starts, comparisons};
+pub use data::{Comparison, at_risk, awaits_starts, comparisons};
 
 use crate::admit::{Caller, admit};
 use crate::refusal::Refusal;
@@ -40,7 +40,7 @@ fn admitted(
     now: Timestamp,
     ids: impl FnMut() -> u128,
 ) -> Result<Vec<Op>, Refusal> {
-    let target = target(state, failed)?;
+    let target = &target(state, failed)?;
     admit_release(
         state,
         &target.stack,
@@ -54,10 +54,7 @@ fn admitted(
     Ok(ops)
 }
 
-fn target<'a>(state: &'a State, failed: &Release) -> Result<&'a Release, Refusal> {
-    lookup::release(
-        state,
-        &failed.stack,
-        failed.rollback.as_ref().map_or(0, |back| back.to),
-    )
+fn target(state: &State, failed: &Release) -> Result<Release, Refusal> {
+    let number = failed.rollback.as_ref().map_or(0, |rollback| rollback.to);
+    Ok(state.as_served(lookup::release(state, &failed.stack, number)?))
 }

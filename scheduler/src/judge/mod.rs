@@ -1,0 +1,186 @@
+//! The one judge of updates: releases, `service update` and `docker stack deploy`.
+//!
+//! [`judge`] is a pure function of what worked before, what has been observed since, and the time. A release is judged as a whole,
+//! and any other update as a set of one service. Agents, probes and proxies only report observations.
+//!
+//! # The rules
+//!
+//! 1. **Baseline.** Before the update changes anything, the leader measures each service, port and page. Only what worked then, or a
+//!    new service, can fail the update. A deploy inherits no earlier answer; a manual rollback must also bring back the pages of its
+//!    target. A new route must accept connections, and its answers only warn. A service that was failing doesn't count if the release
+//!    leaves it unchanged, unless the last release has broken it. Nor does a crashing worker, if the release changes others too.
+//! 2. **Starting.** From the start of its process, a changed service has `start_period` plus 60 s to listen, and to stop refusing
+//!    connections, timing out, and answering 502 or 504. Once it gives another wrong answer although it listens, or listens only on a
+//!    loopback address, it has `start_period` plus
+//!    15 s to stop that. A health check sets its own deadline, and jobs have none. A service that has no earlier version to replace,
+//!    because it is new or unchanged, may also crash and restart within the 60 s. While a changed database is starting, the other
+//!    services' clocks stand, and a task that starts meanwhile may crash. The database's own clock never stands; see `database.rs`.
+//!    `monitor` begins when all tasks are ready and the pages have passed.
+//! 3. **Failure.** A job fails, a deadline passes, or one of these happens before the end of `monitor`:
+//!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service serves a route or a port.
+//!    - For 3 s, a page that had passed gives a wrong answer: a 5xx status other than 503, a 400, a redirect loop, a reset, or none.
+//!      A new 401, 403, 404 or 503 only warns.
+//!    - Three real GET requests in a row, over at least 2 s, get a 5xx status other than 503, and the same path and query had worked
+//!      before. Other pages neither add to that nor hide it. Other methods only warn.
+//!
+//!    A task that lacks a node or an image for 30 s fails a release too, but that release keeps trying, and nothing is rolled back.
+//! 4. **Rollback.** The unit that was changed is rolled back once, to what served before, even if that had a broken worker. If a
+//!    migration has run, only workers have failed, and the site passes, then only these workers are rolled back.
+//! 5. **Exception.** A service stays if its image and the files in its volumes have both changed, or if it has written to a new
+//!    volume. Another image doesn't keep it if the stack builds that image without a `VOLUME` there. Nothing keeps a service with
+//!    `failure_action: rollback`. The nodes compare the files for `planner::release::rollback`.
+//! 6. **After success**, problems are findings.
+//!
+//! `failure_action` only chooses what follows a verdict. Failed replicas within `max_failure_ratio` are left out of it.
+//!
+//! | File | Job |
+//! | --- | --- |
+//! | `evidence.rs`, `verdict.rs` | the judge's arguments, and its result |
+//! | `tasks.rs`, `site.rs`, `database.rs` | rules 2 and 3 |
+//! | `baseline.rs`, `observe.rs`, `report.rs` | collect the evidence: from before the update, from the tasks, and from the probes |
+//! | `reasons.rs` | texts for users |
+//! | `tests.rs` | a table of cases |
+
+pub mod baseline;
+mod database;
+mod evidence;
+pub mod observe;
+mod reasons;
+pub mod report;
+mod site;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+pub use evidence::*;
+pub use verdict::*;
+
+use api::model::Timestamp;
+use tasks::Readiness;
+
+/// Returns the verdict on an update at this moment.
+#[must_use]
+pub fn judge(baseline: &Baseline, observations: &Observations, now: Timestamp) -> Verdict {
+    let failures: Vec<Failure> = observations
+        .services
+        .iter()
+        .filter_map(|service| tasks::failure(observations, service, now))
+        .collect();
+    match failures.first() {
+        None => judge_site_and_time(baseline, observations, now),
+        Some(first) if may_keep_site(baseline, observations, &failures) => {
+            judge_without_workers(baseline, observations, first, &failures, now)
+        }
+        Some(first) => Verdict::Failed(first.clone()),
+    }
+}
+
+/// Judges an update in which no task has failed.
+fn judge_site_and_time(
+    baseline: &Baseline,
+    observations: &Observations,
+    now: Timestamp,
+) -> Verdict {
+    let site = match site::judge(baseline, observations) {
+        Ok(site) => site,
+        Err(failure) => return Verdict::Failed(failure),
+    };
+    if let Some(failure) = tasks::lasting_obstacle(observations, now) {
+        return Verdict::Failed(failure);
+    }
+
+    let wait = |awaited| {
+        Verdict::Starting(Wait {
+            awaited,
+            sign: site.sign.clone(),
+            is_troubled: tasks::is_troubled(observations),
+            failed_workers: Vec::new(),
+        })
+    };
+    let Some(ready) = tasks::readiness(observations, now) else {
+        return wait(Awaited::Tasks);
+    };
+    let Some(passed_at) = site.passed_at else {
+        return wait(Awaited::Site);
+    };
+    let end = end_of_monitor(&ready, passed_at.or_long_ago(now));
+    if now < end {
+        return wait(Awaited::Monitor { end });
+    }
+    // A page may have begun to hang during `monitor`.
+    if site.asked_at.is_some_and(|asked_at| asked_at < end) {
+        return wait(Awaited::LastProbe);
+    }
+    Verdict::Passed
+}
+
+fn end_of_monitor(ready: &Readiness, site_passed_at: Timestamp) -> Timestamp {
+    let begin = ready.since.max(site_passed_at);
+    begin.plus_ms(ready.monitor_ms).max(ready.stable_at)
+}
+
+/// Returns true if the site keeps its new version, should it pass: the earlier version may not fit the migrated database.
+fn may_keep_site(baseline: &Baseline, observations: &Observations, failures: &[Failure]) -> bool {
+    let has_site =
+        observations.site.is_some() && baseline.pages.iter().any(|page| page.before.works());
+    baseline.can_roll_back
+        && has_site
+        && !observations.migrations.is_empty()
+        && failures
+            .iter()
+            .all(|failure| observations.role_of(&failure.service) == Some(Role::Worker))
+}
+
+/// Judges the rest of a release whose workers have failed after a migration. The release fails in any case.
+fn judge_without_workers(
+    baseline: &Baseline,
+    observations: &Observations,
+    first: &Failure,
+    failures: &[Failure],
+    now: Timestamp,
+) -> Verdict {
+    let workers: Vec<String> = failures
+        .iter()
+        .map(|failure| failure.service.clone())
+        .collect();
+    let mut rest = observations.clone();
+    rest.services
+        .retain(|service| !workers.contains(&service.name));
+
+    match judge_site_and_time(baseline, &rest, now) {
+        Verdict::Starting(wait) => Verdict::Starting(Wait {
+            is_troubled: true,
+            failed_workers: workers,
+            ..wait
+        }),
+        Verdict::Passed => Verdict::Failed(Failure {
+            extent: Extent::Workers(workers),
+            ..first.clone()
+        }),
+        Verdict::Failed(failure) if failure.extent == Extent::KeepsTrying => {
+            Verdict::Failed(first.clone())
+        }
+        Verdict::Failed(failure) => Verdict::Failed(failure),
+    }
+}
+
+impl Evidence {
+    /// Returns the verdict at this moment.
+    #[must_use]
+    pub fn verdict(&self, now: Timestamp) -> Verdict {
+        judge(&self.baseline, &self.observations, now)
+    }
+
+    /// Returns the next time at which `verdict` may change without a new observation.
+    #[must_use]
+    pub fn next_change(&self, verdict: &Verdict, now: Timestamp) -> Option<Timestamp> {
+        let mut times = tasks::deadlines(&self.observations);
+        if let Verdict::Starting(wait) = verdict
+            && let Awaited::Monitor { end } = wait.awaited
+        {
+            times.push(end);
+        }
+        times.into_iter().filter(|at| *at > now).min()
+    }
+}

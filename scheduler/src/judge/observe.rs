@@ -1,0 +1,335 @@
+//! Collects the evidence on an update from the state.
+
+mod slots;
+
+use super::baseline::{dependencies, is_worker, serves};
+use super::{
+    Baseline, Change, Evidence, Extent, Failure, Observations, Role, ServiceObservation, database,
+};
+use crate::orchestrate::{dependencies::awaited, update_policy};
+use api::model::{
+    FailureAction, LEVEL_0_7, Release, ReleaseResult, Service, ServiceSpec, Timestamp, UpdateState,
+    UpdateStatus, UpdateWatch,
+};
+use api::state::State;
+use slots::Window;
+use std::collections::BTreeSet;
+
+/// Returns the evidence on a release after its switch, or on its automatic rollback.
+#[must_use]
+pub fn release(state: &State, release: &Release, now: Timestamp) -> Evidence {
+    let mut baseline = Baseline::of_release(release);
+    baseline.can_roll_back = crate::releases::rollback_target(state, release).is_some();
+    let started_at = switch_time(state, release).or_long_ago(now);
+    let troubled_since = release.troubled_at.unwrap_or(now).min(now);
+    let unit = ReleaseUnit {
+        state,
+        release,
+        baseline: &baseline,
+        needed: dependencies(release.services.iter()),
+        earlier: state.served_before(release),
+        started_at,
+        troubled_since,
+        now,
+    };
+    // Managers of an earlier version would drop the report.
+    let is_probed = release.watch.awaits_site && state.level() >= LEVEL_0_7;
+    let observations = Observations {
+        started_at,
+        services: unit
+            .services()
+            .map(|service| unit.observe(service))
+            .collect(),
+        site: is_probed.then(|| release.watch.report.clone().unwrap_or_default()),
+        migrations: migrations(state, release),
+        troubled_since,
+        other_databases_until: Timestamp::default(),
+    };
+    Evidence {
+        baseline,
+        observations,
+    }
+}
+
+/// Returns the time at which the services of a release got their present configurations.
+fn switch_time(state: &State, release: &Release) -> Timestamp {
+    if let Some(at) = release.watch.switched_at {
+        return at;
+    }
+    let record = state.record::<Release>(&release.record_name());
+    record.map_or(Timestamp::default(), |record| record.meta.created_at)
+}
+
+/// Returns the jobs of a release that others wait for, and that have started with its configuration.
+fn migrations(state: &State, release: &Release) -> Vec<String> {
+    let changed = release.watch.changed.iter();
+    let jobs = changed
+        .filter_map(|name| state.service_by_name(name))
+        .filter(|job| state.is_awaited_job(job) && release.has(&job.spec.name, &job.spec.template))
+        .filter(|job| release.returned().is_none() && !job.is_skipped());
+    jobs.filter(|job| {
+        state
+            .tasks_of_service(job.id)
+            .any(|task| state.is_current(job, task) && task.has_started())
+    })
+    .map(|job| job.spec.name.clone())
+    .collect()
+}
+
+/// A release whose services are observed.
+struct ReleaseUnit<'a> {
+    state: &'a State,
+    release: &'a Release,
+    baseline: &'a Baseline,
+    /// Services that others depend on.
+    needed: BTreeSet<&'a str>,
+    /// The release that served before.
+    earlier: Option<&'a Release>,
+    started_at: Timestamp,
+    troubled_since: Timestamp,
+    now: Timestamp,
+}
+
+impl<'a> ReleaseUnit<'a> {
+    /// Returns the services that count: those of the release, or after its rollback those that were rolled back.
+    fn services(&self) -> impl Iterator<Item = &'a Service> {
+        let release = self.release;
+        let all = self.state.services_of_stack(&release.stack);
+        all.map(AsRef::as_ref).filter(move |service| {
+            let name = &service.spec.name;
+            let belongs = match release.returned() {
+                Some(rollback) => !service.spec.job && !rollback.keeps_for_data(name),
+                None => release.service(name).is_some(),
+            };
+            belongs && !release.watch.broken_before.contains(name)
+        })
+    }
+
+    fn observe(&self, service: &Service) -> ServiceObservation {
+        let spec = &service.spec;
+        let watch = &self.release.watch;
+        let is_rolled_back = self.release.returned().is_some();
+        let update = open_update(service);
+        let is_changed = if is_rolled_back {
+            let updated_at = service.update.as_ref().map(|update| update.started_at);
+            updated_at.unwrap_or(service.meta.created_at) >= self.started_at
+        } else {
+            watch.changed.contains(&spec.name)
+        };
+        let is_added = !is_rolled_back
+            && self.release.result == ReleaseResult::Deploying
+            && self
+                .earlier
+                .is_some_and(|earlier| earlier.service(&spec.name).is_none());
+
+        let is_built = watch.built.contains(&spec.name);
+        let mut observed = settings(self.state, service, update);
+        observed.role = role(spec, self.baseline, &self.needed, is_built);
+        observed.is_changed = is_changed;
+        observed.is_built = is_built;
+        // A second failure changes nothing about a rollback, so it gets all the time to succeed.
+        observed.may_restart |= is_rolled_back;
+        if is_added && !spec.job {
+            observed.monitor_ms = spec.update.monitor_ms;
+        }
+
+        let window = Window {
+            since: update.map_or(self.started_at, |update| update.started_at),
+            troubled_since: self.troubled_since,
+            // A release that has failed may stay open for days.
+            forgets_after_ms: (self.release.result == ReleaseResult::Failed && !is_rolled_back)
+                .then_some(observed.monitor_ms.max(slots::RESTARTED_MS)),
+            is_of_release: true,
+            is_exit_a_crash: is_exit_a_crash(spec, self.baseline),
+            now: self.now,
+        };
+        observed.slots = slots::observe(self.state, service, &window);
+        observed.tolerated_slots = tolerated_slots(service, &observed);
+        if !is_rolled_back && observed.given_up.is_none() {
+            observed.given_up = own_rollback(service, self.release);
+        }
+        observed
+    }
+}
+
+/// Returns the evidence on the update of a single service.
+#[must_use]
+pub fn update(state: &State, service: &Service, status: &UpdateStatus, now: Timestamp) -> Evidence {
+    let mut evidence = update_alone(state, service, status, now);
+    let observations = &mut evidence.observations;
+    if observations.site.is_some() || super::tasks::is_troubled(observations) {
+        observations.other_databases_until = other_databases_until(state, service, status, now);
+    }
+    evidence
+}
+
+fn update_alone(
+    state: &State,
+    service: &Service,
+    status: &UpdateStatus,
+    now: Timestamp,
+) -> Evidence {
+    let spec = &service.spec;
+    let watch = update_watch(state, service);
+    let baseline = Baseline {
+        pages: watch.map(|watch| watch.checks.clone()).unwrap_or_default(),
+        ports: watch
+            .map(|watch| watch.listened.clone())
+            .unwrap_or_default(),
+        can_roll_back: false,
+        change: Change::Update,
+    };
+    let release = spec
+        .stack
+        .as_deref()
+        .and_then(|stack| state.applied_releases(stack).next());
+    let is_built = release.is_some_and(|release| release.watch.built.contains(&spec.name));
+
+    let mut observed = settings(state, service, Some(status));
+    observed.role = role(spec, &baseline, &BTreeSet::new(), is_built);
+    observed.is_changed = true;
+    let window = Window {
+        since: status.started_at,
+        troubled_since: status.started_at.min(now),
+        // Without pages to wait for, each task is watched for `monitor`, and a paused update may recover.
+        forgets_after_ms: watch.is_none().then_some(observed.monitor_ms),
+        is_of_release: false,
+        is_exit_a_crash: is_exit_a_crash(spec, &baseline),
+        now,
+    };
+    observed.slots = slots::observe(state, service, &window);
+    observed.tolerated_slots = tolerated_slots(service, &observed);
+
+    let observations = Observations {
+        started_at: status.started_at.or_long_ago(now),
+        services: vec![observed],
+        site: watch.map(|watch| watch.report.clone().unwrap_or_default()),
+        troubled_since: window.troubled_since,
+        ..Observations::default()
+    };
+    Evidence {
+        baseline,
+        observations,
+    }
+}
+
+/// Returns the baseline and the report of a service's update, while that runs outside a release.
+#[must_use]
+pub fn update_watch<'a>(state: &'a State, service: &Service) -> Option<&'a UpdateWatch> {
+    let status = service.update.as_ref()?;
+    let watch = state.record::<UpdateWatch>(&service.spec.name)?.content;
+    let is_running = status.state == UpdateState::Updating && !service.is_stopped();
+    (is_running && watch.started_at == status.started_at).then_some(watch)
+}
+
+/// Returns the time until which a database of a service's stack is starting because of an update of its own.
+fn other_databases_until(
+    state: &State,
+    service: &Service,
+    status: &UpdateStatus,
+    now: Timestamp,
+) -> Timestamp {
+    let mut until = Timestamp::default();
+    let Some(stack) = &service.spec.stack else {
+        return until;
+    };
+    // A release has measured the ports of the databases that it has changed.
+    let release = state.applied_releases(stack).next();
+    let baseline = release.map(Baseline::of_release).unwrap_or_default();
+    let report = release.and_then(|release| release.watch.report.as_ref());
+
+    for other in state.services_of_stack(stack) {
+        let Some(update) = &other.update else {
+            continue;
+        };
+        let overlaps = !update.state.has_ended() || update.ended_at > status.started_at;
+        if other.id == service.id
+            || !overlaps
+            || !database::is_database(&other.spec, &baseline, false)
+        {
+            continue;
+        }
+        let observations = update_alone(state, other, update, now).observations;
+        let site = observations.site.as_ref().or(report);
+        for observed in &observations.services {
+            until = until.max(database::starting_until(observed, site).unwrap_or_default());
+        }
+    }
+    until
+}
+
+fn open_update(service: &Service) -> Option<&UpdateStatus> {
+    service
+        .update
+        .as_ref()
+        .filter(|update| !update.state.has_ended())
+}
+
+/// Returns the part of an observation that follows from a service's settings.
+fn settings(state: &State, service: &Service, update: Option<&UpdateStatus>) -> ServiceObservation {
+    let spec = &service.spec;
+    let policy = update_policy(service);
+    let replaces_tasks = update.is_some() && !spec.job;
+    let health_check = spec.template.container.healthcheck.as_ref();
+    let halted = service.paused().filter(|paused| paused.is_final);
+    ServiceObservation {
+        name: spec.name.clone(),
+        may_restart: !replaces_tasks || policy.failure_action == FailureAction::Continue,
+        start_period_ms: health_check
+            .and_then(|check| check.start_period_ms)
+            .unwrap_or(0),
+        monitor_ms: if replaces_tasks { policy.monitor_ms } else { 0 },
+        awaits_dependency: awaited(state, service).is_some(),
+        given_up: halted.map(|paused| failure_of(service, paused)),
+        ..ServiceObservation::default()
+    }
+}
+
+fn role(spec: &ServiceSpec, baseline: &Baseline, needed: &BTreeSet<&str>, is_built: bool) -> Role {
+    if spec.job {
+        Role::Job
+    } else if database::is_database(spec, baseline, is_built) {
+        Role::Database
+    } else if is_worker(spec, baseline, needed) {
+        Role::Worker
+    } else {
+        Role::Server
+    }
+}
+
+/// Returns true if an exit with 0 is a crash (rule 3). A server that has gone into the background ends like that.
+fn is_exit_a_crash(spec: &ServiceSpec, baseline: &Baseline) -> bool {
+    !spec.job && serves(spec, baseline)
+}
+
+fn tolerated_slots(service: &Service, observed: &ServiceObservation) -> usize {
+    if observed.may_restart {
+        return 0;
+    }
+    let permille = update_policy(service).max_failure_permille as usize;
+    observed.slots.len() * permille / 1000
+}
+
+/// Returns the failure of a service that has been rolled back without its stack.
+pub(crate) fn own_rollback(service: &Service, release: &Release) -> Option<Failure> {
+    let update = service.update.as_ref()?;
+    let name = &service.spec.name;
+    if !update.state.is_rollback() || release.has(name, &service.spec.template) {
+        return None;
+    }
+    let mut failure = failure_of(service, update);
+    failure.reason = failure.reason.after(format_args!(
+        "the update of {name} has failed, and it returns to its previous configuration: "
+    ));
+    Some(failure)
+}
+
+fn failure_of(service: &Service, update: &UpdateStatus) -> Failure {
+    Failure {
+        service: service.spec.name.clone(),
+        cause: update.cause,
+        reason: update.message.clone(),
+        slots: Vec::new(),
+        extent: Extent::All,
+    }
+}

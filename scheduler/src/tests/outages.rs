@@ -142,7 +142,7 @@ fn the_successor_of_a_lost_app_waits_for_a_database_that_starts() {
 fn each_end_counts_against_an_update_and_the_attempts_or_not() {
     use TaskState::{Complete, Failed, Rejected, Shutdown};
     for (state, interrupted, fails_update, is_attempt) in [
-        (Complete, false, true, true),
+        (Complete, false, false, true),
         (Failed, false, true, true),
         (Rejected, false, true, false),
         (Failed, true, false, false),

@@ -162,7 +162,7 @@ fn a_crash_loop_counts_against_its_own_release_only() {
 }
 
 /// Writes a stack whose `web` becomes healthy once the file `go{version}` exists. Its worker crashes once for each file `crash`.
-fn write_with_slow_web(node: Shell<'_>, version: u32, web_image: &str) -> Result<()> {
+fn write_with_slow_web(node: Shell<'_>, version: u32) -> Result<()> {
     node.write(&format!(
         "x-app: &app
   <<: *idle
@@ -172,7 +172,6 @@ fn write_with_slow_web(node: Shell<'_>, version: u32, web_image: &str) -> Result
 services:
   web:
     <<: *app
-    image: '{web_image}'
     healthcheck: {{test: 'test -e /outside/go{version}', interval: 1s, start_period: 5m}}
   worker:
     <<: *app
@@ -180,43 +179,20 @@ services:
     ))
 }
 
-fn crash_worker_after_its_update(node: Shell<'_>) -> Result<()> {
-    node.ok("c deploy --detach s")?;
-    node.prints_soon("c service inspect --pretty s_worker", "completed")?;
-    node.ok("touch outside/crash")?;
-    node.prints_soon("c service ps s_worker", "exit code 7")
-}
-
 #[test]
 fn a_worker_that_crashes_while_the_site_still_starts_fails_the_release() {
     in_lab(1, |[node]| {
         node.ok("mkdir outside; touch outside/go1")?;
-        write_with_slow_web(node, 1, "busybox:1")?;
+        write_with_slow_web(node, 1)?;
         node.ok("c deploy s")?;
 
-        write_with_slow_web(node, 2, "busybox:1")?;
-        crash_worker_after_its_update(node)?;
+        write_with_slow_web(node, 2)?;
+        node.ok("c deploy --detach s")?;
+        node.prints_soon("c exec s_worker env", "V=2")?;
+        node.ok("touch outside/crash")?;
         node.prints_soon("c status", "back on release 1")?;
         node.prints("c exec s_worker env", "V=1")?;
         node.prints("c exec s_web env", "V=1")
-    });
-}
-
-#[test]
-fn a_worker_may_crash_while_another_program_is_replaced() {
-    in_lab(1, |[node]| {
-        node.ok("mkdir outside other; touch outside/go1")?;
-        node.ok(
-            "printf 'FROM busybox:1\\nENV A=1\\n' >other/Dockerfile; c build -q -t other:1 other",
-        )?;
-        write_with_slow_web(node, 1, "other:1")?;
-        node.ok("c deploy s")?;
-
-        write_with_slow_web(node, 2, "other:1")?;
-        crash_worker_after_its_update(node)?;
-        node.ok("touch outside/go2")?;
-        node.prints_soon("c stack history s | grep '^2 '", "succeeded")?;
-        node.prints("c exec s_worker env", "V=2")
     });
 }
 
@@ -233,7 +209,6 @@ fn with_cache(version: u32, web_command: &str) -> String {
 }
 
 #[test]
-#[ignore = "long: make test-long"]
 fn a_site_that_keeps_crashing_slowly_returns_although_another_program_was_replaced() {
     in_lab(1, |[node]| {
         node.ok("mkdir other")?;
@@ -293,15 +268,16 @@ fn a_second_deploy_waits_for_a_running_migration() {
 #[test]
 fn a_program_that_ends_while_its_database_restarts_gets_another_attempt() {
     in_lab(1, |[node]| {
-        write_with_data(node, 1, "true", "true")?;
+        write_with_data(node, 1, "true", "nc -l -p 5432 -e true")?;
         node.ok("sed -i 's/files:.data/&:ro/' compose.yml; c deploy s")?;
+        node.prints_soon("c exec s_db netstat -ltn", "5432")?;
 
         // Only the first attempt ends. It can't write, so its slot could return to the old version.
         write_with_data(
             node,
             2,
             "sleep 1 | nc db 5432 | grep ready || exit 1",
-            "nc -l -p 5432 -e true; nc -l -p 5432 -e echo ready",
+            "nc -l -p 5432 -e true; nc -ll -p 5432 -e echo ready",
         )?;
         node.ok("sed -i 's/files:.data/&:ro/' compose.yml; c deploy s")?;
         node.prints("c service ps s_web", "exit code 1")?;

@@ -30,7 +30,7 @@ fn a_task_waits_for_its_route_across_restarts_and_passes_only_once() {
         node.0.kill()?;
         node.0.start()?;
 
-        node.write(&site("127.0.0.1", ""))?;
+        node.write(&site("127.0.0.1", "").replace("5m", "1s"))?;
         node.fails("c deploy s", "Let the program listen at 0.0.0.0")?;
         node.prints(
             "curl -s --noproxy '*' -H 'Host: a.test' 127.0.0.1",

@@ -24,6 +24,13 @@ pub enum Bad {
     PasswordAndCrash,
 }
 
+impl Bad {
+    /// Returns true if only the worker is rolled back, because a migration has run and the new site works.
+    pub fn keeps_site(self) -> bool {
+        self == Self::CrashingWorker
+    }
+}
+
 /// A change whose release must succeed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Good {

@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use cluster_lab::Output;
 
 use crate::apps::{BROKEN_SERVICE, DATABASE_VARIABLE};
-use crate::change::{Change, Good};
+use crate::change::{Bad, Change, Good};
 use crate::outcome::{Check, Outcome};
 use crate::server::Server;
 use crate::site::Site;
@@ -44,18 +44,23 @@ impl Deployed<'_> {
             return;
         }
         match outcome.cell.change {
-            Change::Bad(_) => self.judge_bad(outcome),
+            Change::Bad(change) => self.judge_bad(change, outcome),
             Change::Good(change) => self.judge_good(change, outcome),
         }
     }
 
-    fn judge_bad(&self, outcome: &mut Outcome) {
+    fn judge_bad(&self, change: Bad, outcome: &mut Outcome) {
         let end = Instant::now() + RETURN_LIMIT;
+        let label = if change.keeps_site() {
+            self.label
+        } else {
+            &self.before.label
+        };
+        outcome.record(Check::Site, retry(end, || self.site.check_page(200, label)));
         outcome.record(
-            Check::Site,
-            retry(end, || self.site.check_page(200, &self.before.label)),
+            Check::Versions,
+            retry(end, || self.check_old_versions(change)),
         );
-        outcome.record(Check::Versions, retry(end, || self.check_old_versions()));
         if !outcome.has_failed(Check::Site) {
             outcome.record(
                 Check::Status,
@@ -99,12 +104,15 @@ impl Deployed<'_> {
         Ok(())
     }
 
-    fn check_old_versions(&self) -> Result<()> {
+    fn check_old_versions(&self, change: Bad) -> Result<()> {
         let running = versions::read(self.server)?;
-        let services: BTreeSet<_> = running
+        let mut services: BTreeSet<_> = running
             .symmetric_difference(&self.before.versions)
             .map(|version| &version.service)
             .collect();
+        if change.keeps_site() {
+            services.retain(|service| service.ends_with("_worker"));
+        }
         ensure!(
             services.is_empty(),
             "{services:?} don't run the old version"

@@ -102,7 +102,7 @@ impl Trial {
             .all(|failure| failure.check == Check::Cause)
         {
             self.clean_label = match change {
-                Change::Bad(_) => Some(before.label),
+                Change::Bad(change) => (!change.keeps_site()).then_some(before.label),
                 Change::Good(_) => outcome.cell.variant.edits.is_empty().then_some(label),
             };
         }

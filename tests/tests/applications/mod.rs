@@ -25,3 +25,4 @@ mod uncovered;
 mod update_waits;
 mod updates;
 mod uploads;
+mod verdicts;

@@ -5,19 +5,21 @@
 //!
 //! # The rules
 //!
-//! 1. **Baseline.** Before the update changes anything, the leader measures each service, port and page. Only what worked then, or a
-//!    new service, can fail the update. A deploy inherits no earlier answer; a manual rollback must also bring back the pages of its
-//!    target. A new route must accept connections, and its answers only warn. A service that was failing doesn't count if the release
-//!    leaves it unchanged, unless the last release has broken it. Nor does a crashing worker, if the release changes others too.
+//! 1. **Baseline.** Before the update changes anything, the leader measures each service, port and page. A page is a route's
+//!    `health_path` or its own path, after its redirects. What was broken then can't fail the update: a page with a wrong answer, a
+//!    failing service that stays unchanged, and a worker that was already crashing, if others change too. A new route only has to
+//!    accept connections. A deploy inherits no earlier answer, but a service that the last release has broken counts until it is
+//!    repaired, and a manual rollback must bring back the pages of its target.
 //! 2. **Starting.** From the start of its process, a changed service has `start_period` plus 60 s to listen, and to stop refusing
-//!    connections, timing out, and answering 502 or 504. Once it gives another wrong answer although it listens, or listens only on a
-//!    loopback address, it has `start_period` plus
-//!    15 s to stop that. A health check sets its own deadline, and jobs have none. A service that has no earlier version to replace,
-//!    because it is new or unchanged, may also crash and restart within the 60 s. While a changed database is starting, the other
-//!    services' clocks stand, and a task that starts meanwhile may crash. The database's own clock never stands; see `database.rs`.
-//!    `monitor` begins when all tasks are ready and the pages have passed.
+//!    connections, timing out, and answering 502 or 504. Once it listens, even if only on a loopback address, its pages have
+//!    `start_period` plus 15 s to stop giving other wrong answers. A page gets the latest deadline of the changed services. A health
+//!    check sets its own deadline, and a job may run for any time. A job, a new service and an unchanged one may also crash and
+//!    restart within the 60 s. While a changed database is starting, the other services' clocks stand, and a task that starts
+//!    meanwhile may crash. The database's own clock never stands; see `database.rs`. `monitor`, 5 s by default, begins when all
+//!    tasks are ready and the pages have passed.
 //! 3. **Failure.** A job fails, a deadline passes, or one of these happens before the end of `monitor`:
-//!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service serves a route or a port.
+//!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service has a route or a published port,
+//!      or listened before.
 //!    - For 3 s, a page that had passed gives a wrong answer: a 5xx status other than 503, a 400, a redirect loop, a reset, or none.
 //!      A new 401, 403, 404 or 503 only warns.
 //!    - Three real GET requests in a row, over at least 2 s, get a 5xx status other than 503, and the same path and query had worked
@@ -25,10 +27,11 @@
 //!
 //!    A task that lacks a node or an image for 30 s fails a release too, but that release keeps trying, and nothing is rolled back.
 //! 4. **Rollback.** The unit that was changed is rolled back once, to what served before, even if that had a broken worker. If a
-//!    migration has run, only workers have failed, and the site passes, then only these workers are rolled back.
-//! 5. **Exception.** A service stays if its image and the files in its volumes have both changed, or if it has written to a new
-//!    volume. Another image doesn't keep it if the stack builds that image without a `VOLUME` there. Nothing keeps a service with
-//!    `failure_action: rollback`. The nodes compare the files for `planner::release::rollback`.
+//!    migration has run, only workers have failed, and the site passes, then only these workers are rolled back. A migration is a
+//!    changed job that another service waits for.
+//! 5. **Exception.** A service stays on the new version if its image and the files in its volumes have both changed, or if it has
+//!    written to a new volume. The first test doesn't apply to an image that the stack builds without a `VOLUME` there, and neither
+//!    applies with `failure_action: rollback`. The nodes compare the files for `planner::release::rollback`.
 //! 6. **After success**, problems are findings.
 //!
 //! `failure_action` only chooses what follows a verdict. Failed replicas within `max_failure_ratio` are left out of it.

@@ -124,7 +124,7 @@ impl Evidence {
         }
     }
 
-    /// Adds the times of a page. They begin again with each new task, since an earlier answer may have come from an old one.
+    /// Adds the times of a page. It has to pass again after each new task, since an earlier answer may have come from an old one.
     fn next_page(&self, mut page: PageReport, report: &SiteReport) -> PageReport {
         let serving_since = site::serving_since(&self.observations).unwrap_or(report.asked_at);
         let earlier = self

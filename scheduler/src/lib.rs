@@ -193,7 +193,7 @@ pub struct Stopped {
     /// Name of its service.
     pub service: String,
     /// Why no other node suits.
-    pub reason: String,
+    pub reason: Message,
     /// It or a companion writes a folder of the node, which no command moves.
     pub has_folder: bool,
 }
@@ -220,14 +220,14 @@ fn drained(state: &State, node: &api::model::Node) -> Option<State> {
 
 /// Returns the tasks that a drain of their node would leave running for now, each with the reason.
 #[must_use]
-pub fn kept_by_drain(state: &State, node: &api::model::Node) -> Vec<String> {
+pub fn kept_by_drain(state: &State, node: &api::model::Node) -> Vec<Message> {
     let kept = drained(state, node).map(|it| ClusterView::new(&it).kept_in_drain);
     let lines = kept.into_iter().flatten().filter_map(|(id, reason)| {
         let task = state
             .tasks()
             .get(&id)
             .filter(|it| it.node == Some(node.id))?;
-        Some(format!("the stop of {} {reason}", task.name()))
+        Some(reason.after(format_args!("the stop of {} ", task.name())))
     });
     lines.collect()
 }
@@ -263,7 +263,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> 
             stopped.extend(reason.map(|reason| Stopped {
                 task: on.task.name(),
                 service: spec.name.clone(),
-                reason: reason.to_string(),
+                reason,
                 has_folder: with_folders.contains(spec.name.as_str()),
             }));
         }

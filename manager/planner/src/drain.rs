@@ -21,10 +21,7 @@ pub fn ops(node: &Node) -> Vec<Op> {
 /// Returns the tasks that would stop or wait, and the volumes that can move first.
 pub fn plan(state: &State, node: &Node) -> DrainPlan {
     let observed = observe(state);
-    let waits: Vec<Message> = scheduler::kept_by_drain(state, node)
-        .into_iter()
-        .map(without_marks)
-        .collect();
+    let waits = scheduler::kept_by_drain(state, node);
     let mut plan = DrainPlan {
         waits: waits.wire_text(),
         waits_marks: waits.wire_marks(),
@@ -33,7 +30,9 @@ pub fn plan(state: &State, node: &Node) -> DrainPlan {
     };
     let mut stops = Vec::new();
     for stopped in scheduler::stopped_by_drain(state, node) {
-        let line = without_marks(format!("{} will stop: {}", stopped.task, stopped.reason));
+        let line = stopped
+            .reason
+            .after(format_args!("{} will stop: ", stopped.task));
         if stopped.has_folder {
             plan.immovable.push(line.to_string());
         }
@@ -75,9 +74,4 @@ pub fn plan(state: &State, node: &Node) -> DrainPlan {
         }
     }
     plan
-}
-
-/// Returns a text of the scheduler as a message that is sent without marks, so that clients read its fixes from the text.
-fn without_marks(text: String) -> Message {
-    Message::received(text, None)
 }

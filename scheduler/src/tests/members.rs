@@ -87,6 +87,19 @@ fn of_two_drained_members_one_runs_until_the_other_is_back() {
 }
 
 #[test]
+fn the_reason_why_a_drain_waits_keeps_its_fix() {
+    let mut cluster = members();
+    cluster.set_availability(NodeId(1), Availability::Drain);
+    cluster.settle();
+    let waits = crate::kept_by_drain(&cluster.state, &cluster.state.nodes()[&NodeId(2)]);
+    let cause = waits[0].cause();
+    assert!(cause.starts_with("the stop of "), "{cause}");
+    assert!(cause.ends_with("could cost the quorum"), "{cause}");
+    let command = &waits[0].cures()[0].command;
+    assert!(command.contains("--update-parallelism 2"), "{command}");
+}
+
+#[test]
 fn a_member_keeps_its_address_in_an_update() {
     let mut cluster = TestCluster::with_current_nodes(3);
     cluster.settle();

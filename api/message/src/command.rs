@@ -42,6 +42,13 @@ impl Command {
         }
     }
 
+    /// Returns the registry of a command line that [`Self::login`] has made, or `None` for another command.
+    #[must_use]
+    pub fn registry_of_login(line: &str) -> Option<&str> {
+        line.strip_prefix(Self::any_login().line())?
+            .strip_prefix(' ')
+    }
+
     /// Returns the command as root runs it.
     #[must_use]
     pub fn sudo(mut self) -> Self {

@@ -255,6 +255,16 @@ impl Message {
         )
     }
 
+    /// Returns the registries for which a cure offers a login.
+    #[must_use]
+    pub fn login_registries(&self) -> Vec<String> {
+        self.cures()
+            .iter()
+            .filter_map(|cure| Command::registry_of_login(&cure.command))
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Returns the message without its cause. It is empty if there is no cure.
     #[must_use]
     pub fn advice(&self) -> Self {

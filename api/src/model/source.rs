@@ -166,8 +166,9 @@ pub struct SourceRun {
     /// Time of its start.
     pub at: Timestamp,
     pub result: RunResult,
-    /// Reason of a failure.
-    pub reason: String,
+    /// Reason of a failure. Its marks are stored only from [`LEVEL_0_7`](super::LEVEL_0_7) on.
+    #[proto(marked)]
+    pub reason: Message,
     /// Manager that has the output.
     pub manager: Option<NodeId>,
     /// Node that builds the images.

@@ -299,7 +299,9 @@ async fn deploy(
     };
     let report = Report::begin(client, &name).await;
     let done = client.control().deploy_stack(request).await?.into_inner();
-    checkout.inspect(|it| it.is_deployed.set(true));
+    if let Some(checkout) = checkout {
+        checkout.accept(&done);
+    }
     outcome.accept(&done);
     report.changes(&done, &project.notes, notices).await;
     let filter = ListServicesRequest {

@@ -6,8 +6,8 @@ use crate::sources::{git, output};
 use crate::statuses::reason;
 use api::message;
 use api::model::{
-    Confidential, Feature, LEVEL_0_4, ServiceSpec, SourceSecrets, SourceSettings, StackSource,
-    StackSpec,
+    Confidential, Feature, LEVEL_0_4, Message, ServiceSpec, SourceSecrets, SourceSettings,
+    StackSource, StackSpec,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{
@@ -224,7 +224,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             if only_renews || plan::lacks_upload(&source) || uploads::is_overtaken(state, stack, &source) {
                 source
             } else {
-                forced(source, "`stack link`")
+                forced(state, source, "`stack link`")
             },
         ))
     });
@@ -235,8 +235,12 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     })
 }
 
-fn forced(mut source: StackSource, command: &str) -> StackSource {
-    plan::cancel(&mut source, &format!("{command} has started another run"));
+fn forced(state: &State, mut source: StackSource, command: &str) -> StackSource {
+    plan::cancel(
+        state,
+        &mut source,
+        &format!("{command} has started another run"),
+    );
     StackSource {
         requested: source.requested + 1,
         is_forced: true,
@@ -280,7 +284,7 @@ pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<Source
     let change = control.change(|state, _| {
         let mut source = find(state, stack)?.clone();
         if request.is_paused == Some(true) && !plan::awaits_tasks(state, stack, &source) {
-            plan::cancel(&mut source, "the source was paused");
+            plan::cancel(state, &mut source, "the source was paused");
         }
         let source = match request.is_paused {
             Some(is_paused) => StackSource {
@@ -299,7 +303,7 @@ pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<Source
                     "send one with a deploy token"
                 )));
             }
-            None => forced(source, "`stack sync`"),
+            None => forced(state, source, "`stack sync`"),
         };
         Ok(put(control, state, stack, source))
     });
@@ -334,7 +338,10 @@ fn row(control: &Control, state: &State, stack: &str, source: &StackSource) -> S
         ..source.clone()
     };
     if !control.principal.sees_values() && !control.principal.is_deployer() {
-        shown.runs.iter_mut().for_each(|run| run.reason.clear());
+        shown
+            .runs
+            .iter_mut()
+            .for_each(|run| run.reason = Message::default());
     }
     let dashboard = state.route_settings().dashboard.as_ref();
     let mut row = SourceRow {

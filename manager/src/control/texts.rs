@@ -213,7 +213,7 @@ texts! {
     ListSourcesReply: it => [it.sources];
     SourceRow: it => [it.source];
     StackSource: it => [it.failure, it.runs] + [it.failure_marks];
-    SourceRun: it => [it.reason];
+    SourceRun: it => [it.reason] + [it.reason_marks];
 }
 
 fn secrets(control: &Control) -> Secrets {

@@ -15,6 +15,7 @@ use api::model::{
 };
 use api::proto::{CheckoutOrder, CheckoutResult};
 use api::state::{Event, State};
+use api::wire::Marked;
 use planner::jobs::agenda::History;
 use planner::jobs::failure::{Cause, Failure, Outcome};
 use planner::jobs::{Due, Next, Rules};
@@ -166,7 +167,7 @@ impl Work for Deploy {
                 return self
                     .fail(
                         leader,
-                        &format!("the leader can't write the checkout: {error}"),
+                        &message!("the leader can't write the checkout: {error}"),
                     )
                     .await;
             }
@@ -189,7 +190,9 @@ impl Work for Deploy {
             return Ok(());
         };
         let (result, facts) = deploy(leader, &state, stack, source, &run, &files, missing).await;
-        let result = result.map_err(|it| plan::with_login_cure(&it, stack, source));
+        let result = result.map_err(|reason| {
+            plan::with_login_cure(reason, &facts.login_registries, stack, source)
+        });
         if let Err(reason) = &result {
             if facts.is_passing && history.attempts + 1 < ATTEMPTS_MAX {
                 files.write(
@@ -201,7 +204,7 @@ impl Work for Deploy {
                 );
                 return Err(Failure::new(
                     Cause::Other,
-                    plan::without_values(reason.clone(), source),
+                    plan::without_values(reason, source),
                 ));
             }
             files.write(format!("error: {}\n", reason.trim()).as_bytes());
@@ -211,12 +214,12 @@ impl Work for Deploy {
         if leader.stop.is_cancelled() {
             return Err(Failure::outdated());
         }
-        let result = result.map_err(|reason| plan::without_values(reason, source));
+        let result = result.map_err(|reason| plan::without_values(&reason, source));
         let digest = tree
             .map(|tree| tree.digest(&facts.inputs))
             .unwrap_or_default();
         let end = |state: &State, run: &mut SourceRun| {
-            end(run, &result);
+            end(state, run, &result);
             // A deploy that changes nothing belongs to the newest release. That one's success hides no failure of the deploy.
             let newest = state.releases(stack).next().map(|it| it.content);
             let newest = newest.filter(|it| {
@@ -231,14 +234,24 @@ impl Work for Deploy {
     }
 }
 
-fn end(run: &mut SourceRun, result: &Result<(), String>) {
+fn end(state: &State, run: &mut SourceRun, result: &Result<(), Message>) {
     (run.result, run.reason) = match result {
-        Ok(()) => (RunResult::Succeeded, String::new()),
+        Ok(()) => (RunResult::Succeeded, Message::default()),
         Err(reason) => (
             RunResult::Failed,
-            api::text::printable_within(reason.trim(), REASON_BYTES_MAX),
+            plan::storable_reason(state, trimmed(reason).printable(REASON_BYTES_MAX)),
         ),
     };
+}
+
+/// Returns a message without the white space at its ends.
+fn trimmed(message: &Message) -> Message {
+    let end = message.trim_end().len();
+    let start = end - message.trim().len();
+    message
+        .clone()
+        .replaced(end..message.len(), "")
+        .replaced(0..start, "")
 }
 
 /// Facts about the files that a run has written to its folder.
@@ -325,11 +338,24 @@ impl Deploy {
         self.update(leader, |_, stored| stored.clone_from(run))
             .await?;
         let problem = match leader.project_archive(state, &run.commit).await {
-            Ok((_, archive)) => match upload::unpack(archive, &files.staging(), &files.checkout.join(output::FILES)).await {
-                Ok(missing) => return Ok(Some(Checkout { tree: None, missing })),
-                Err(error) => format!("the leader can't unpack the upload: {error}"),
+            Ok((_, archive)) => match upload::unpack(
+                archive,
+                &files.staging(),
+                &files.checkout.join(output::FILES),
+            )
+            .await
+            {
+                Ok(missing) => {
+                    return Ok(Some(Checkout {
+                        tree: None,
+                        missing,
+                    }));
+                }
+                Err(error) => message!("the leader can't unpack the upload: {error}"),
             },
-            Err(_) => "no manager that is up has the files of this upload; send it again with a new ?message=TEXT".to_owned(),
+            Err(_) => {
+                message!("no manager that is up has the files of this upload"; "send it again with a new ?message=TEXT")
+            }
         };
         if attempts + 1 < FETCHES_MAX {
             return Err(Failure::new(Cause::Other, problem));
@@ -342,7 +368,7 @@ impl Deploy {
         &self,
         leader: &Leader,
         files: &Run,
-        reason: &str,
+        reason: &Message,
     ) -> Result<Option<Checkout>, Failure> {
         // Programs fail when their daemon stops, and the commit is not to blame.
         if leader.stop.is_cancelled() {
@@ -380,20 +406,24 @@ impl Deploy {
                 Some((ReleaseResult::Deploying, _)) => None,
                 Some((ReleaseResult::Succeeded, _)) => Some(Ok(())),
                 Some((ReleaseResult::Failed, reason)) => {
-                    let reason = format!("release {number} has failed: {reason}");
+                    let reason = reason
+                        .clone()
+                        .after(format_args!("release {number} has failed: "));
                     Some(Err(plan::without_values(
-                        reason,
+                        &reason,
                         source(state, &self.0).ok()?,
                     )))
                 }
-                _ => Some(Err(format!("another change has replaced release {number}"))),
+                _ => Some(Err(message!(
+                    "another change has replaced release {number}"
+                ))),
             }
         };
         leader
             .wait_until(RELEASE_TIMEOUT, |state| result(state).is_some())
             .await;
         let late = || {
-            Err(format!(
+            Err(message!(
                 "release {number} has no result after {} minutes",
                 RELEASE_TIMEOUT.as_secs() / 60
             ))
@@ -404,15 +434,15 @@ impl Deploy {
             |()| format!("Release {number} has succeeded.\n"),
         );
         files.write(line.as_bytes());
-        let end = |_: &State, run: &mut SourceRun| {
-            end(run, &result);
+        let end = |state: &State, run: &mut SourceRun| {
+            end(state, run, &result);
             run.release = number;
         };
         self.update(leader, end).await
     }
 
-    async fn fail(&self, leader: &Leader, reason: &str) -> Outcome {
-        self.update(leader, |_, run| end(run, &Err(reason.into())))
+    async fn fail(&self, leader: &Leader, reason: &Message) -> Outcome {
+        self.update(leader, |state, run| end(state, run, &Err(reason.clone())))
             .await
     }
 }
@@ -436,10 +466,10 @@ async fn deploy(
     run: &SourceRun,
     files: &Run,
     missing: BTreeMap<String, String>,
-) -> (Result<(), String>, CheckoutResult) {
+) -> (Result<(), Message>, CheckoutResult) {
     let failed = |reason: Message, is_passing| {
         (
-            Err(reason.to_string()),
+            Err(reason),
             CheckoutResult {
                 is_passing,
                 ..CheckoutResult::default()
@@ -536,12 +566,16 @@ async fn deploy(
             let facts = data_encoding::HEXLOWER
                 .decode(facts.trim().as_bytes())
                 .unwrap_or_default();
+            let mut facts = CheckoutResult::decode(&*facts).unwrap_or_default();
             let result = if status.success() {
                 Ok(())
             } else {
-                Err(reason.to_owned())
+                Err(Message::from_wire(
+                    reason.to_owned(),
+                    facts.reason_marks.take(),
+                ))
             };
-            (result, CheckoutResult::decode(&*facts).unwrap_or_default())
+            (result, facts)
         }
         Ok(_) => failed(
             message!(

@@ -10,10 +10,11 @@ use crate::credentials::ConfigFile;
 use crate::screen;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::model::{
-    COMMIT_VARIABLE, DEPLOY_BUILD_LABEL, MountSource, PullPolicy, SOURCE_TAG, StackSpec,
+    COMMIT_VARIABLE, Command, DEPLOY_BUILD_LABEL, MountSource, PullPolicy, SOURCE_TAG, StackSpec,
     is_same_image_name, source_place, source_repository,
 };
-use api::proto::{CheckoutOrder, CheckoutResult, ListServicesRequest};
+use api::proto::{CheckoutOrder, CheckoutResult, DeployStackReply, ListServicesRequest};
+use api::wire::Marked;
 use api::{advice, message};
 use compose::{Build, BuildContext, Lack, Warning};
 use docker_types::ImageOp;
@@ -51,7 +52,9 @@ pub struct Checkout {
     inputs: RefCell<BTreeSet<PathBuf>>,
     uses_commit: Cell<bool>,
     /// The leader has accepted the stack.
-    pub(super) is_deployed: Cell<bool>,
+    is_deployed: Cell<bool>,
+    /// Registries for which the leader or a build has advised a login.
+    login_registries: RefCell<Vec<String>>,
     /// Names of the variables that the files have asked for, and that aren't stored.
     unset: RefCell<BTreeSet<String>>,
 }
@@ -74,6 +77,7 @@ impl Checkout {
             unset: RefCell::default(),
             uses_commit: Cell::default(),
             is_deployed: Cell::default(),
+            login_registries: RefCell::default(),
         };
         checkout.confine(Path::new(".")).context("--folder")?;
         let outer = checkout.root.parent().unwrap_or(&checkout.root).to_owned();
@@ -108,6 +112,26 @@ impl Checkout {
         inputs
     }
 
+    /// Notes that the leader has accepted the stack. Its remarks name the registries that will refuse the tasks' pulls.
+    pub(super) fn accept(&self, reply: &DeployStackReply) {
+        self.is_deployed.set(true);
+        for remark in reply.remarks() {
+            self.login_registries
+                .borrow_mut()
+                .extend(remark.login_registries());
+        }
+    }
+
+    /// Notes the registries that have refused a build. Docker's API sends the error of a build only as a text.
+    fn note_failed_build(&self, error: &anyhow::Error) {
+        let text = error.root_cause().to_string();
+        let registries = api::earlier::commands(&text)
+            .into_iter()
+            .filter_map(Command::registry_of_login)
+            .map(str::to_owned);
+        self.login_registries.borrow_mut().extend(registries);
+    }
+
     /// Returns the end of the output, for the leader.
     pub(super) fn result(&self, error: Option<&anyhow::Error>) -> String {
         let is_passing = |cause: &(dyn std::error::Error + 'static)| {
@@ -116,10 +140,15 @@ impl Checkout {
             };
             cause.is::<crate::engine::Lost>() || cause.downcast_ref().is_some_and(is_lost)
         };
+        let reason = error.map(crate::exit::message).unwrap_or_default();
+        let mut login_registries = reason.login_registries();
+        login_registries.extend_from_slice(&self.login_registries.borrow());
         let result = CheckoutResult {
             is_deployed: self.is_deployed.get(),
             is_passing: error.is_some_and(|it| it.chain().any(is_passing)),
             inputs: self.inputs(),
+            reason_marks: reason.wire_marks(),
+            login_registries,
         };
         match self.order.commit.is_empty() {
             true => String::new(),
@@ -392,7 +421,10 @@ impl Checkout {
                     BUILD_TIMEOUT.as_secs() / 60
                 ))
             };
-            let id = built.unwrap_or_else(late).with_context(failed)?;
+            let id = built
+                .unwrap_or_else(late)
+                .inspect_err(|error| self.note_failed_build(error))
+                .with_context(failed)?;
             if let Some(old) =
                 old.filter(|old| old.pinned_image.as_ref().is_some_and(|it| it.id == id))
             {

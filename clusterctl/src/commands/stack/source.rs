@@ -284,7 +284,7 @@ fn show(row: &Row, format: Format) -> Result<()> {
                 run.title(),
                 run.label().into(),
                 match run.phase.as_str() {
-                    "" => run.reason.clone(),
+                    "" => run.reason.to_string(),
                     phase => format!("release {} is {phase}", run.release),
                 },
             ]
@@ -360,7 +360,7 @@ async fn print_output(client: &Client, stack: &str, number: u64) -> Result<Sourc
         offset += data.len() as u64;
         match (data.is_empty(), has_ended) {
             (true, true) if offset == 0 && !run.reason.is_empty() => {
-                bail!(api::earlier::read(&run.reason))
+                bail!(run.reason)
             }
             (true, true) => return Ok(run),
             (true, false) => tokio::time::sleep(POLL).await,

@@ -97,7 +97,9 @@ pub fn with_ungiven_images(state: &State, stack: &StackSpec, source: &StackSourc
 }
 
 /// Returns the refusal of an image that a node may have, and that its registry doesn't give to a source.
-pub fn ungiven_image(stack: &str, source: &StackSource, image: &str, reason: &str) -> Message {
+pub fn ungiven_image(stack: &str, source: &StackSource, image: &str, reason: &Message) -> Message {
+    let reason =
+        super::plan::with_login_cure(reason.clone(), &reason.login_registries(), stack, source);
     let wanted = format!("image:{}", repository(image));
     let command = allow_command(stack, source.settings.allowed.iter().chain([&wanted]));
     message!(

@@ -1,8 +1,8 @@
 //! Decides what follows from a poll, and where images are built. Pure.
 
 use api::model::{
-    Availability, Command, LEVEL_0_4, Message, Node, NodeId, NodeState, RunCause, RunResult,
-    SourceRun, SourceUpload, StackSource, Timestamp,
+    Availability, Command, LEVEL_0_4, LEVEL_0_7, Message, Node, NodeId, NodeState, RunCause,
+    RunResult, SourceRun, SourceUpload, StackSource, Timestamp,
 };
 use api::state::State;
 use scheduler::routes::is_manager;
@@ -44,6 +44,7 @@ pub fn polled(
         return;
     }
     cancel(
+        state,
         source,
         &format!("{} {commit:.8} has replaced it", source.settings.noun()),
     );
@@ -118,16 +119,27 @@ pub fn awaits_tasks(state: &State, stack: &str, source: &StackSource) -> bool {
 }
 
 /// Ends the run in progress, if there is one. Its release goes on.
-pub fn cancel(source: &mut StackSource, reason: &str) {
+pub fn cancel(state: &State, source: &mut StackSource, reason: &str) {
     if let Some(run) = source
         .runs
         .first_mut()
         .filter(|run| run.result == RunResult::Running)
     {
-        (run.result, run.is_cancelled, run.reason) = (RunResult::Failed, true, reason.into());
+        run.result = RunResult::Failed;
+        run.is_cancelled = true;
+        run.reason = storable_reason(state, reason.into());
         // The next run still has to apply the user's settings.
         source.is_forced |= run.cause == RunCause::User;
     }
+}
+
+/// Returns the reason of a run in the form that the cluster's level allows. A manager before 0.7.0 would drop the marks, and
+/// its state would then differ from that of the other managers.
+pub fn storable_reason(state: &State, reason: Message) -> Message {
+    if state.level() < LEVEL_0_7 {
+        return Message::received(reason.to_string(), None);
+    }
+    reason
 }
 
 /// Returns the run before this one if the commit changes nothing that its deploy has read.
@@ -182,24 +194,42 @@ pub fn builder(state: &State, source: &StackSource, leader: NodeId, needs_manage
     best.map_or(leader, |node| node.id)
 }
 
-/// Replaces the advice to log in to a registry: a source has logins of its own.
-pub fn with_login_cure(reason: &str, stack: &str, source: &StackSource) -> String {
-    let login = Command::any_login();
-    let mut commands = api::earlier::commands(reason).into_iter();
-    let Some(registry) = commands.find_map(|it| it.strip_prefix(login.line())?.strip_prefix(' '))
-    else {
-        return reason.to_owned();
-    };
-    let others = super::limits::registries(source)
-        .into_iter()
-        .filter(|it| it != registry);
-    let link = Command::stack_logins(stack, others.chain([registry.into()]).collect());
-    let login = Command::login(registry);
-    reason.replacen(&login.to_string(), &login.then(link).to_string(), 1)
+/// Extends the advice to log in to one of `registries`: a source has logins of its own.
+///
+/// The login is not always a cure of `reason`, which may only quote the error of a build or of a task.
+pub fn with_login_cure(
+    reason: Message,
+    registries: &[String],
+    stack: &str,
+    source: &StackSource,
+) -> Message {
+    for registry in registries {
+        let login = Command::login(registry);
+        let Some(backtick) = reason.find(&login.to_string()) else {
+            continue;
+        };
+        let line = backtick + 1..backtick + 1 + login.line().len();
+        let others = super::limits::registries(source)
+            .into_iter()
+            .filter(|other| other != registry);
+        let link = Command::stack_logins(stack, others.chain([registry.clone()]).collect());
+        return reason.replaced(line, login.then(link).line());
+    }
+    reason
 }
 
-/// Returns the reason of a failure without the stored variables' values: it appears in findings and alerts.
-pub fn without_values(reason: String, source: &StackSource) -> String {
+/// Returns the reason of a failure without the stored variables' values: it appears in findings and alerts. The cures keep
+/// their marks unless one of them has a value.
+pub fn without_values(reason: &Message, source: &StackSource) -> Message {
+    let text = text_without_values(reason.to_string(), source);
+    let advice = reason.advice();
+    match text.strip_suffix(advice.as_str()) {
+        Some(cause) => Message::from(cause).joined("", advice),
+        None => text.into(),
+    }
+}
+
+fn text_without_values(reason: String, source: &StackSource) -> String {
     let variables: BTreeMap<String, String> =
         serde_json::from_str(&source.secrets.variables.text).unwrap_or_default();
     let mut values = Vec::from_iter(variables.into_values().filter(|it| it.len() >= 6));
@@ -262,6 +292,7 @@ impl Head {
 mod tests {
     use super::*;
     use crate::testing::{apply, node, state_of};
+    use api::message;
     use api::model::{LEVEL, Release};
     use api::state::Op;
 
@@ -361,10 +392,37 @@ mod tests {
     fn a_missing_login_is_cured_without_losing_the_others() {
         let mut source = StackSource::default();
         source.secrets.logins.text = r#"{"auths": {"one.test": {}}}"#.into();
+        let reason = message!("refused: run `clusterctl login other.test`"; "use {command}" => login("two.test"));
+        let registries = reason.login_registries();
+        let cured = with_login_cure(reason, &registries, "shop", &source);
+        assert_eq!(cured.cause(), "refused: run `clusterctl login other.test`");
         assert_eq!(
-            with_login_cure("refused; use `clusterctl login two.test`.", "shop", &source),
-            "refused; use `clusterctl login two.test && clusterctl stack link shop --registry-login one.test --registry-login two.test`."
+            cured.cures()[0].command,
+            "clusterctl login two.test && clusterctl stack link shop --registry-login one.test --registry-login two.test"
         );
+
+        let quoted = with_login_cure(
+            "a task has failed: use `clusterctl login two.test`".into(),
+            &registries,
+            "shop",
+            &source,
+        );
+        assert!(quoted.ends_with("--registry-login two.test`"), "{quoted}");
+    }
+
+    #[test]
+    fn the_marks_of_a_reason_are_stored_from_the_level_of_0_7_on() {
+        for (level, has_marks) in [(LEVEL_0_7 - 1, false), (LEVEL_0_7, true)] {
+            let state = state_of(vec![Op::RaiseLevel(level)]);
+            let mut source = StackSource::default();
+            poll(&state, &mut source, "a", 0);
+            source.runs[0].result = RunResult::Running;
+            cancel(&state, &mut source, "paused; see `sudo reboot`");
+            let stored = api::proto::SourceRun::from(&source.runs[0]);
+            assert_eq!(stored.reason_marks.is_some(), has_marks);
+            let read = SourceRun::try_from(stored).unwrap();
+            assert_eq!(read.reason.has_command(), !has_marks);
+        }
     }
 
     #[test]
@@ -403,11 +461,19 @@ mod tests {
             r#"{"A": "secret", "B": "secret-too", "PORT": "80"}"#.into();
         assert_eq!(
             without_values(
-                "80: secret-too, secret; `clusterctl stack link secret`".into(),
+                &"80: secret-too, secret; `clusterctl stack link secret`".into(),
                 &source
             ),
             "80: (hidden), (hidden); `clusterctl stack link secret`"
         );
+        let hidden = without_values(&message!("no secret"; "see {command}" => status()), &source);
+        assert_eq!(hidden.cause(), "no (hidden)");
+        assert_eq!(hidden.cures()[0].command, "clusterctl status");
+        let hidden = without_values(
+            &message!("no secret"; "run {command}" => service_rm("secret")),
+            &source,
+        );
+        assert_eq!(hidden, "no (hidden); run `clusterctl service rm (hidden)`");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The present outcome of a source's runs. A commit has the result of its release, which can change after the run. Pure.
 
-use api::model::{Release, ReleaseResult, RunResult, SourceRun, StackSource};
+use api::model::{Message, Release, ReleaseResult, RunResult, SourceRun, StackSource};
 use api::state::State;
 
 /// Returns the release that has the stack of a run's commit, while it is kept.
@@ -41,12 +41,12 @@ pub fn present(state: &State, stack: &str, source: &StackSource, run: &SourceRun
     }
     match (own.result, run.result) {
         (ReleaseResult::Succeeded, _) => {
-            (run.result, run.reason) = (RunResult::Succeeded, String::new())
+            (run.result, run.reason) = (RunResult::Succeeded, Message::default())
         }
         (ReleaseResult::Failed, RunResult::Succeeded) => {
             (run.result, run.reason) = (
                 RunResult::Failed,
-                super::plan::without_values(own.reason.to_string(), source),
+                super::plan::without_values(&own.reason, source),
             )
         }
         _ => {}

@@ -129,7 +129,11 @@ pub fn withdraw(state: &State, user: &str) -> Vec<Op> {
             continue;
         }
         if !plan::awaits_tasks(state, stored.name, &source) {
-            plan::cancel(&mut source, &format!("the token of {user} was revoked"));
+            plan::cancel(
+                state,
+                &mut source,
+                &format!("the token of {user} was revoked"),
+            );
         }
         source.is_forced = false;
         ops.push(state.put_record(stored.name, source));

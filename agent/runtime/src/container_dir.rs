@@ -7,6 +7,7 @@ use crate::error::{Error, IoContext, Result};
 use crate::lease::{self, BootMs};
 use crate::process::ProcessId;
 use crate::spec::ContainerSpec;
+use crate::stop_cause::StopCause;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fs::{self, File};
 use std::io;
@@ -23,8 +24,10 @@ pub(crate) const RUNNING: &str = "running.json";
 pub(crate) const EXIT: &str = "exit.json";
 /// Empty file that marks a container that a [`crate::Freeze`] must thaw.
 pub(crate) const FROZEN: &str = "frozen";
-/// File with the reason for [`crate::Runtime::interrupt`].
-pub(crate) const INTERRUPTED: &str = "interrupted";
+/// File with the message of [`crate::Runtime::interrupt`], as plain text. Versions before 0.7.0 show its whole content.
+const INTERRUPTED: &str = "interrupted";
+/// File with the [`StopCause`] that belongs to [`INTERRUPTED`]. Versions before 0.7.0 neither write nor read it.
+const INTERRUPTED_CAUSE: &str = "interrupted.json";
 /// Directory in which libcontainer keeps its own state.
 pub(crate) const LIBCONTAINER_STATE: &str = "oci";
 
@@ -70,6 +73,9 @@ pub(crate) struct ExitRecord {
     pub oom_killed: bool,
     pub finished_at_ms: i64,
     pub message: Option<String>,
+    /// Cause that `message` describes. Shims before 0.7.0 record only the message.
+    #[serde(default)]
+    pub cause: Option<StopCause>,
 }
 
 impl ContainerDir {
@@ -121,12 +127,27 @@ impl ContainerDir {
             )
     }
 
-    /// Reads the exit record. Its message is the reason for an interruption, unless it has its own.
+    /// Records why the daemon stops the container.
+    pub fn write_interruption(&self, cause: StopCause, message: &str) -> Result<()> {
+        // The cause is written first, so that a reader of the message also finds the cause.
+        self.write(INTERRUPTED_CAUSE, &cause)?;
+        fs::write(self.file(INTERRUPTED), message)
+            .context(|| format!("can't write to {}", self.0.display()))
+    }
+
+    /// Reads the exit record. A record without a message gets the message and the cause of an interruption, if there was one.
     pub fn read_exit(&self) -> Result<Option<ExitRecord>> {
-        Ok(self.read(EXIT)?.map(|exit: ExitRecord| ExitRecord {
-            message: (exit.message).or_else(|| fs::read_to_string(self.file(INTERRUPTED)).ok()),
-            ..exit
-        }))
+        let Some(mut exit) = self.read::<ExitRecord>(EXIT)? else {
+            return Ok(None);
+        };
+        if exit.message.is_none()
+            && let Ok(message) = fs::read_to_string(self.file(INTERRUPTED))
+        {
+            exit.message = Some(message);
+            // An unreadable cause must not hide the exit code.
+            exit.cause = self.read(INTERRUPTED_CAUSE).ok().flatten();
+        }
+        Ok(Some(exit))
     }
 
     /// Reads a record. Returns `None` if its file doesn't exist.
@@ -162,4 +183,48 @@ pub(crate) fn now_ms() -> i64 {
 /// Returns true if `path` is an existing directory.
 pub(crate) fn is_dir(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|m| m.is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes an exit record that ends with these fields, and returns the cause that is read.
+    fn cause_of(dir: &ContainerDir, fields: &str) -> Option<StopCause> {
+        let record = format!(r#"{{"code":0,"oom_killed":false,"finished_at_ms":1,{fields}}}"#);
+        fs::write(dir.file(EXIT), record).unwrap();
+        dir.read_exit().unwrap().unwrap().cause
+    }
+
+    #[test]
+    fn exit_records_of_earlier_and_later_shims_are_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = ContainerDir(folder.path().into());
+        assert_eq!(cause_of(&dir, r#""message":"a""#), None);
+        assert_eq!(
+            cause_of(&dir, r#""message":"a","cause":"lease_expired""#),
+            Some(StopCause::LeaseExpired)
+        );
+        assert_eq!(
+            cause_of(&dir, r#""message":"a","cause":"new""#),
+            Some(StopCause::Unknown)
+        );
+    }
+
+    #[test]
+    fn an_interruption_has_its_cause_beside_the_plain_message() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = ContainerDir(folder.path().into());
+        dir.write_interruption(StopCause::VolumeSnapshot, "stopped")
+            .unwrap();
+        assert_eq!(
+            fs::read_to_string(dir.file(INTERRUPTED)).unwrap(),
+            "stopped"
+        );
+        assert_eq!(
+            cause_of(&dir, r#""message":null"#),
+            Some(StopCause::VolumeSnapshot)
+        );
+        assert_eq!(cause_of(&dir, r#""message":"its lease expired""#), None);
+    }
 }

@@ -4,8 +4,7 @@ use crate::aborted_start;
 use crate::cgroup;
 use crate::client::{Runtime, run_blocking};
 use crate::container_dir::{
-    ContainerDir, ExitRecord, FROZEN, INTERRUPTED, RUNNING, RunningRecord, START, StartRecord,
-    is_dir, now_ms,
+    ContainerDir, ExitRecord, FROZEN, RUNNING, RunningRecord, START, StartRecord, is_dir, now_ms,
 };
 use crate::error::{Error, IoContext, Result};
 use crate::process::Delivery;
@@ -13,6 +12,7 @@ use crate::process::ProcessId;
 use crate::shim_protocol::HELD_FROM;
 use crate::signal::Signal;
 use crate::spec::validate_id;
+use crate::stop_cause::StopCause;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -49,6 +49,8 @@ pub struct ExitStatus {
     pub finished_at_ms: i64,
     /// Reason for the end, if there is one beyond the exit code.
     pub message: Option<String>,
+    /// Cause that `message` describes. `None` without a message, or if a version before 0.7.0 has recorded the message.
+    pub cause: Option<StopCause>,
 }
 
 /// State of a container, as its run directory records it.
@@ -74,6 +76,7 @@ impl From<ExitRecord> for ExitStatus {
             oom_killed: exit.oom_killed,
             finished_at_ms: exit.finished_at_ms,
             message: exit.message,
+            cause: exit.cause,
         }
     }
 }
@@ -136,6 +139,7 @@ impl Runtime {
             oom_killed: false,
             finished_at_ms: now_ms(),
             message: Some("its shim process was killed, so the container was, too".into()),
+            cause: Some(StopCause::ShimKilled),
         })
     }
 
@@ -177,16 +181,15 @@ impl Runtime {
         Ok(())
     }
 
-    /// Stops a container with its own signal and grace period. `reason` becomes the message of its exit status, also for
+    /// Stops a container with its own signal and grace period. Its exit status gets `cause` and `message`, also for
     /// the next daemon.
     ///
     /// # Errors
     /// Like [`Self::stop`].
-    pub async fn interrupt(&self, id: &str, reason: &str) -> Result<()> {
+    pub async fn interrupt(&self, id: &str, cause: StopCause, message: &str) -> Result<()> {
         self.running(id)?;
         let (dir, grace) = (self.container_dir(id), self.stop_grace(id)?);
-        fs::write(dir.file(INTERRUPTED), reason)
-            .context(|| format!("can't write to {}", dir.0.display()))?;
+        dir.write_interruption(cause, message)?;
         self.stop(id, None, grace).await.map(drop)
     }
 

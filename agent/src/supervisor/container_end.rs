@@ -98,6 +98,7 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
         // A container that ends with 0 after the stop signal has not completed its work.
         code: if status.code == 0 { 143 } else { status.code },
         message,
+        reason: None,
     };
     match status {
         Ok(status) if lost_owner => {
@@ -110,11 +111,15 @@ pub(super) async fn wait(node: &NodeContext, assigned: &AssignedTask) -> Exit {
         Ok(status) if lacks_space => {
             stopped(status, "stopped: the node's disk is almost full".into())
         }
-        Ok(status) if is_restart => stopped(status, Reason::RestartedByUser.to_string()),
+        Ok(status) if is_restart => Exit {
+            reason: Some(Reason::RestartedByUser),
+            ..stopped(status, Reason::RestartedByUser.to_string())
+        },
         Ok(status) => Exit::new(&status, assigned.memory_bytes_max()),
         Err(error) => Exit {
             code: 128,
             message: error.to_string(),
+            reason: None,
         },
     }
 }

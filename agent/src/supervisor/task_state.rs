@@ -478,8 +478,7 @@ impl TaskMachine {
     }
 
     fn exited(&mut self, out: &mut Vec<Action>, now: Timestamp, exit: &Exit) {
-        // The shim keeps only the text of the reason for which a container was stopped.
-        let reason = api::earlier::reason(&exit.message);
+        let reason = exit.reason;
         let said = Message::from(&exit.message).because(reason);
         let interrupted = matches!(
             reason,

@@ -370,6 +370,7 @@ impl World {
         let exit = Exit {
             code,
             message: String::new(),
+            reason: None,
         };
         self.at(
             self.now + ms,

@@ -17,6 +17,7 @@ use crate::memory;
 use crate::process::ProcessId;
 use crate::shim_protocol::{ATTACH_FD, HELD_FROM, STDERR_FRAME, STDOUT_FRAME, StatusPipe};
 use crate::spec::ContainerSpec;
+use crate::stop_cause::StopCause;
 use crate::write_watch;
 use libcontainer::container::Container;
 use libcontainer::container::builder::ContainerBuilder;
@@ -130,6 +131,7 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
         oom_killed,
         finished_at_ms: now_ms(),
         message: lease.exit_message(),
+        cause: lease.has_stopped().then_some(StopCause::LeaseExpired),
     };
     if let Err(error) = dir.write(EXIT, &exit) {
         eprintln!("clusterd shim: {}", with_causes(&error));

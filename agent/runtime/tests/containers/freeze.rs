@@ -1,6 +1,7 @@
 //! Freezes, their watchdog, and holds on starts.
 
 use super::*;
+use runtime::StopCause;
 use runtime::lease::{LeaseTerms, boot_ms};
 use serde_json::Value;
 use std::process::{Command, Stdio};
@@ -104,12 +105,21 @@ async fn stops_kills_and_leases_end_a_frozen_container() {
         world.start(spec, config).await.unwrap();
         let freeze = runtime.freeze(from_ref(&id), LIMIT).await.unwrap();
         match way {
-            "stop" => runtime.interrupt(&id, "for a test").await.unwrap(),
+            "stop" => runtime
+                .interrupt(&id, StopCause::VolumeSnapshot, "for a test")
+                .await
+                .unwrap(),
             "kill" => runtime.signal(&id, Signal::KILL).await.unwrap(),
             _ => runtime.renew_lease(u64::MAX).unwrap(),
         }
-        let message = world.wait(&id).await.message;
-        assert_eq!(message.as_deref() == Some("for a test"), way == "stop");
+        let exit = world.wait(&id).await;
+        assert_eq!(exit.message.as_deref() == Some("for a test"), way == "stop");
+        let cause = match way {
+            "stop" => Some(StopCause::VolumeSnapshot),
+            "kill" => None,
+            _ => Some(StopCause::LeaseExpired),
+        };
+        assert_eq!(exit.cause, cause);
         assert!(!freeze.has_held(), "{way}");
         drop(freeze);
         world.clean(&id).await;

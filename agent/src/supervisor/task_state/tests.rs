@@ -27,6 +27,7 @@ fn exit(code: i32) -> Exit {
     Exit {
         code,
         message: String::new(),
+        reason: None,
     }
 }
 
@@ -365,7 +366,8 @@ fn a_prefetch_never_starts() {
 fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
     let expired = Exit {
         code: 0,
-        message: format!("{}: no contact", runtime::lease::EXPIRED),
+        message: "no contact".into(),
+        reason: Some(Reason::LeaseExpired),
     };
     for (initial, interrupted) in [
         (InitialState::Lost, true),
@@ -374,6 +376,7 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
             InitialState::Exited(Exit {
                 code: 0,
                 message: Reason::StoppedForCopy.to_string(),
+                reason: Some(Reason::StoppedForCopy),
             }),
             true,
         ),
@@ -381,6 +384,7 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
             InitialState::Exited(Exit {
                 code: 143,
                 message: Reason::RestartedByUser.to_string(),
+                reason: Some(Reason::RestartedByUser),
             }),
             true,
         ),

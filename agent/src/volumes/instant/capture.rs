@@ -6,7 +6,7 @@ use super::staging::Staging;
 use super::{InstantError, Options, PAUSE_MAX};
 use api::model::{Reason, Timestamp};
 use futures_util::future::join_all;
-use runtime::{ContainerState, Runtime, StartHold};
+use runtime::{ContainerState, Runtime, StartHold, StopCause};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -201,9 +201,10 @@ impl<'a> Capture<'a> {
 
     async fn stop(&self, containers: &[ContainerState]) -> Result<(), InstantError> {
         let reason = Reason::StoppedForCopy.to_string();
-        let stops = containers
-            .iter()
-            .map(|container| self.runtime.interrupt(&container.id, &reason));
+        let stops = containers.iter().map(|container| {
+            self.runtime
+                .interrupt(&container.id, StopCause::VolumeSnapshot, &reason)
+        });
         for stopped in join_all(stops).await {
             match stopped {
                 // The supervisor has removed the container.

@@ -54,6 +54,8 @@ pub struct SiteCheck {
     pub after: SiteAnswer,
     /// Path of the page that has given `after`; empty if there was no redirect. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
     pub redirected_to: String,
+    /// `before` is the answer of an earlier version, because the running one had broken it. Needs [`LEVEL_0_7`](super::LEVEL_0_7).
+    pub is_inherited: bool,
 }
 
 impl SiteCheck {
@@ -190,6 +192,9 @@ impl Release {
     pub fn drop_fields_of_0_7(&mut self) {
         self.watch.switched_at = None;
         self.watch.served_before = None;
+        for check in &mut self.watch.checks {
+            check.is_inherited = false;
+        }
         if let Some(rollback) = &mut self.rollback {
             rollback.only.clear();
             rollback.migrations.clear();

@@ -76,6 +76,9 @@ impl PageReport {
             before: self.answer_in(baseline),
             after: self.answer,
             redirected_to: self.redirected_to.clone(),
+            is_inherited: baseline
+                .iter()
+                .any(|check| self.is_at(check) && check.is_inherited),
         }
     }
 }

@@ -33,11 +33,7 @@ impl Baseline {
             pages: release.watch.checks.clone(),
             ports: release.watch.listened.clone(),
             can_roll_back: false,
-            change: if release.restores.is_some() {
-                Change::Rollback
-            } else {
-                Change::Release
-            },
+            change: Change::Release,
         }
     }
 }

@@ -29,8 +29,6 @@ pub struct Baseline {
 pub enum Change {
     #[default]
     Release,
-    /// A manual rollback. Its baseline also has the pages that worked in its target.
-    Rollback,
     /// The update of a single service.
     Update,
 }
@@ -114,6 +112,14 @@ impl ServiceObservation {
     #[must_use]
     pub fn last_ready_at(&self) -> Option<Timestamp> {
         self.slots.iter().filter_map(|slot| slot.ready_at()).max()
+    }
+
+    /// Returns true if one of its tasks has crashed, or can't start.
+    #[must_use]
+    pub fn is_troubled(&self) -> bool {
+        self.slots
+            .iter()
+            .any(|slot| slot.crash.is_some() || slot.obstacle.is_some())
     }
 
     /// Returns the time that it gets to start: `start_period` plus 60 s.

@@ -8,15 +8,15 @@
 //! 1. **Baseline.** Before the update changes anything, the leader measures each service, port and page. A page is a route's
 //!    `health_path` or its own path, after its redirects. What was broken then can't fail the update: a page with a wrong answer, a
 //!    failing service that stays unchanged, and a worker that was already crashing, if others change too. A new route only has to
-//!    accept connections. A deploy inherits no earlier answer, but a service that the last release has broken counts until it is
-//!    repaired, and a manual rollback must bring back the pages of its target.
+//!    accept connections. The baseline describes the version that a rollback would bring back. So while a version runs that has neither
+//!    passed nor been rolled back, what that has broken still counts, and a manual rollback must bring back the pages of its target.
 //! 2. **Starting.** From the start of its process, a changed service has `start_period` plus 60 s to listen, and to stop refusing
 //!    connections, timing out, and answering 502 or 504. Once it listens, even if only on a loopback address, its pages have
 //!    `start_period` plus 15 s to stop giving other wrong answers. A page gets the latest deadline of the changed services. A health
 //!    check sets its own deadline, and a job may run for any time. A job, a new service and an unchanged one may also crash and
 //!    restart within the 60 s. While a changed database is starting, the other services' clocks stand, and a task that starts
 //!    meanwhile may crash. The database's own clock never stands; see `database.rs`. `monitor`, 5 s by default, begins when all
-//!    tasks are ready and the pages have passed.
+//!    tasks are ready and the pages have passed. No further replica is replaced while a page is wrong.
 //! 3. **Failure.** A job fails, a deadline passes, or one of these happens before the end of `monitor`:
 //!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service has a route or a published port,
 //!      or listened before.
@@ -39,7 +39,7 @@
 //! | File | Job |
 //! | --- | --- |
 //! | `evidence.rs`, `verdict.rs` | the judge's arguments, and its result |
-//! | `tasks.rs`, `site.rs`, `database.rs` | rules 2 and 3 |
+//! | `tasks.rs`, `site.rs`, `servers.rs`, `database.rs` | rules 2 and 3 |
 //! | `baseline.rs`, `observe.rs`, `report.rs` | collect the evidence: from before the update, from the tasks, and from the probes |
 //! | `reasons.rs` | texts for users |
 //! | `tests.rs` | a table of cases |
@@ -50,6 +50,7 @@ mod evidence;
 pub mod observe;
 mod reasons;
 pub mod report;
+mod servers;
 mod site;
 mod tasks;
 #[cfg(test)]
@@ -93,12 +94,16 @@ fn judge_site_and_time(
         return Verdict::Failed(failure);
     }
 
+    let mut held_services = Vec::new();
+    if site.holds_replicas {
+        held_services.extend(servers::servers(observations).map(|service| service.name.clone()));
+    }
     let wait = |awaited| {
         Verdict::Starting(Wait {
             awaited,
             sign: site.sign.clone(),
             is_troubled: tasks::is_troubled(observations),
-            failed_workers: Vec::new(),
+            held_services: held_services.clone(),
         })
     };
     let Some(ready) = tasks::readiness(observations, now) else {
@@ -152,11 +157,11 @@ fn judge_without_workers(
         .retain(|service| !workers.contains(&service.name));
 
     match judge_site_and_time(baseline, &rest, now) {
-        Verdict::Starting(wait) => Verdict::Starting(Wait {
-            is_troubled: true,
-            failed_workers: workers,
-            ..wait
-        }),
+        Verdict::Starting(mut wait) => {
+            wait.is_troubled = true;
+            wait.held_services.extend(workers);
+            Verdict::Starting(wait)
+        }
         Verdict::Passed => Verdict::Failed(Failure {
             extent: Extent::Workers(workers),
             ..first.clone()

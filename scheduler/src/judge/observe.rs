@@ -222,7 +222,8 @@ pub fn update_watch<'a>(state: &'a State, service: &Service) -> Option<&'a Updat
     (is_running && watch.started_at == status.started_at).then_some(watch)
 }
 
-/// Returns the time until which a database of a service's stack is starting because of an update of its own.
+/// Returns the time until which another service of the stack is starting because of an update of its own, if that is a database or
+/// listens without a route.
 fn other_databases_until(
     state: &State,
     service: &Service,
@@ -243,13 +244,16 @@ fn other_databases_until(
             continue;
         };
         let overlaps = !update.state.has_ended() || update.ended_at > status.started_at;
-        if other.id == service.id
-            || !overlaps
-            || !database::is_database(&other.spec, &baseline, false)
-        {
+        // `docker stack deploy` updates a web server and the program behind it separately, in any order.
+        let is_back_end = other.spec.routes.is_empty() && update_watch(state, other).is_some();
+        let is_needed = is_back_end || database::is_database(&other.spec, &baseline, false);
+        if other.id == service.id || !overlaps || !is_needed {
             continue;
         }
-        let observations = update_alone(state, other, update, now).observations;
+        let mut observations = update_alone(state, other, update, now).observations;
+        for observed in &mut observations.services {
+            observed.role = Role::Database;
+        }
         let site = observations.site.as_ref().or(report);
         for observed in &observations.services {
             until = until.max(database::starting_until(observed, site).unwrap_or_default());

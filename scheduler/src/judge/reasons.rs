@@ -1,20 +1,20 @@
 //! The texts of the judge's reasons, and the service that each of them names. Nothing here changes a verdict.
 
-use super::{Baseline, Change, Fault, Observations, ServiceObservation, site};
+use super::{Baseline, Change, Fault, Observations, Role, ServiceObservation, servers};
 use api::model::{AnswerKind, FailedRequests, Message, PageReport, SiteReport};
 use api::proto::ClosedPort;
 use api::{advice, message};
 
 /// Adds the advice for a start that has missed its deadline.
 pub(super) fn after_deadline(reason: Message) -> Message {
-    if reason.advice().is_empty() {
-        return reason.and(advice!(
-            "correct the cause. Only if the program needs more time to start, raise healthcheck.start_period"
-        ));
-    }
-    reason.and(advice!(
-        "only if it needs more time to start, raise healthcheck.start_period"
-    ))
+    let advice = if reason.advice().is_empty() {
+        advice!(
+            "correct the cause, or raise healthcheck.start_period if the program only needs more time"
+        )
+    } else {
+        advice!("raise healthcheck.start_period if the program only needs more time")
+    };
+    reason.and(advice)
 }
 
 /// Describes a wrong answer, with the ports that explain it.
@@ -24,32 +24,66 @@ pub(super) fn of_page(
     report: &SiteReport,
     page: &PageReport,
 ) -> Fault {
-    let check = page.compared_with(&baseline.pages);
-    if let Some(closed) = closed_port(report, page) {
-        let text = closed.text();
-        let reason = message!("route {} doesn't answer: {} {text}", page.url, page.service);
+    if let Some(reason) = of_closed_route(report, page) {
         return Fault::new(&page.service, reason);
     }
-
-    let (then, now) = match baseline.change {
-        Change::Release => ("before the release", "after it"),
-        Change::Update => ("before the update", "after it"),
-        Change::Rollback => ("earlier", "after the rollback"),
+    let check = page.compared_with(&baseline.pages);
+    let comparison = match baseline.change {
+        _ if check.is_inherited => format!("in an earlier version, and {} now", check.after),
+        Change::Release => format!("before the release, and {} after it", check.after),
+        Change::Update => format!("before the update, and {} after it", check.after),
     };
     let answers = message!(
-        "{} {} {then}, and {} {now}{}",
+        "{} {} {comparison}{}",
         check.title(),
         check.before,
-        check.after,
         check.redirect_note()
     );
-    for service in site::listeners(baseline, observations) {
-        if let Some(ports) = of_ports(baseline, report, service) {
-            return Fault::new(&service.name, answers.joined(": ", ports));
+    match missing_port(baseline, observations, report) {
+        Some(port) => Fault::new(&port.culprit, answers.joined(": ", port.reason)),
+        None => {
+            let culprit = culprit(observations, &page.service);
+            Fault::new(culprit, answers.and(check.usual_fix()))
         }
     }
-    let culprit = culprit(observations, &page.service);
-    Fault::new(culprit, answers.and(check.usual_fix()))
+}
+
+/// Describes a wrong answer that is also a part of a good release's start.
+pub(super) fn of_starting_page(
+    baseline: &Baseline,
+    observations: &Observations,
+    report: &SiteReport,
+    page: &PageReport,
+) -> Message {
+    if let Some(reason) = of_closed_route(report, page) {
+        return reason;
+    }
+    let title = page.compared_with(&baseline.pages).title();
+    let answer = message!("{title} {}", page.answer);
+    match missing_port(baseline, observations, report) {
+        Some(port) => answer.joined(": ", port.reason),
+        None => answer,
+    }
+}
+
+fn missing_port(
+    baseline: &Baseline,
+    observations: &Observations,
+    report: &SiteReport,
+) -> Option<Fault> {
+    servers::listeners(baseline, observations).find_map(|service| {
+        let reason = of_ports(baseline, report, service)?;
+        Some(Fault::new(&service.name, reason))
+    })
+}
+
+fn of_closed_route(report: &SiteReport, page: &PageReport) -> Option<Message> {
+    let text = closed_port(report, page)?.text();
+    Some(message!(
+        "route {} doesn't answer: {} {text}",
+        page.url,
+        page.service
+    ))
 }
 
 /// Returns the ports of a task that refuses the connections of its route.
@@ -78,7 +112,7 @@ pub(super) fn of_ports(
     let after = &report.ports_of(name)?.ports;
     let missing = before - &after.open;
 
-    if let Some(port) = site::loopback_port(baseline, report, name) {
+    if let Some(port) = servers::loopback_port(baseline, report, name) {
         return Some(message!(
             "{name} listens on port {port} only at an address such as 127.0.0.1. Let it listen at 0.0.0.0"
         ));
@@ -86,7 +120,7 @@ pub(super) fn of_ports(
     let missing = missing.first()?;
     Some(match after.open.difference(before).next() {
         Some(port) => message!("{name} listens on port {port}, and no longer on {missing}"),
-        None => message!("{name} doesn't listen on port {missing}, as it did before"),
+        None => message!("{name} doesn't listen on port {missing}, although it did before"),
     })
 }
 
@@ -100,7 +134,13 @@ pub(super) fn of_requests(observations: &Observations, failed: &FailedRequests) 
 
 /// Returns the changed service that most likely causes the errors of a route to the service `front`.
 fn culprit<'a>(observations: &'a Observations, front: &'a str) -> &'a str {
-    site::servers(observations)
-        .min_by_key(|service| (!service.is_built, service.name != front))
+    servers::changed(observations)
+        .min_by_key(|service| {
+            (
+                service.role == Role::Worker,
+                !service.is_built,
+                service.name != front,
+            )
+        })
         .map_or(front, |service| &service.name)
 }

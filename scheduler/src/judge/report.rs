@@ -1,6 +1,6 @@
 //! Chooses the probes that an update needs, and adds their results to the report that the judge reads.
 
-use super::{Evidence, Role, ServiceObservation, site};
+use super::{Evidence, Role, ServiceObservation, servers, site};
 use api::model::{FailedRequests, PageReport, PortReport, ServicePorts, SiteReport, Timestamp};
 
 pub use super::site::are_decisive;
@@ -34,11 +34,11 @@ impl Evidence {
             return Probes::None;
         };
         if site::needs_probes(&self.baseline, observations)
-            && site::serving_since(observations).is_some()
+            && servers::serving_since(observations).is_some()
         {
             return Probes::PortsAndPages;
         }
-        let may_be_starting = site::servers(observations)
+        let may_be_starting = servers::servers(observations)
             .filter(|service| service.role == Role::Database && service.last_ready_at().is_some())
             .any(|database| {
                 let ports = report.ports_of(&database.name);
@@ -60,31 +60,24 @@ impl Evidence {
 
     /// Returns the changed services whose ports the judge needs.
     pub fn servers(&self) -> impl Iterator<Item = &ServiceObservation> {
-        site::servers(&self.observations)
+        servers::servers(&self.observations)
     }
 
     /// Returns true if each changed service that has to listen does, by the last report.
     #[must_use]
     pub fn are_servers_reachable(&self) -> bool {
-        self.observations
-            .site
-            .as_ref()
-            .is_some_and(|report| report.has_pages && self.all_listen(report))
+        self.observations.site.as_ref().is_some_and(|report| {
+            report.has_pages && servers::all_listen(&self.baseline, &self.observations, report)
+        })
     }
 
-    /// Returns true if real requests count: the services listen as before, and the pages have passed.
+    /// Returns true if real requests count: the pages have passed with the present tasks.
     #[must_use]
     pub fn has_started(&self) -> bool {
-        let observations = &self.observations;
-        let Some(report) = &observations.site else {
-            return false;
-        };
-        let is_current =
-            site::serving_since(observations).is_some_and(|since| since <= report.asked_at);
-        is_current
-            && report.has_pages
-            && report.pages.iter().all(|page| page.passed_at.is_some())
-            && site::listening_since(&self.baseline, observations, report).is_some()
+        self.observations.site.as_ref().is_some_and(|report| {
+            site::is_current(report, &self.observations)
+                && report.pages.iter().all(|page| page.passed_at.is_some())
+        })
     }
 
     /// Returns the report after a further round.
@@ -106,11 +99,6 @@ impl Evidence {
         report
     }
 
-    fn all_listen(&self, report: &SiteReport) -> bool {
-        site::listeners(&self.baseline, &self.observations)
-            .all(|service| !site::is_deaf(service, report))
-    }
-
     /// Adds the time since which a service listens on as many ports as before. It may have moved a port, or chosen a random one.
     fn next_ports(&self, ports: ServicePorts, asked_at: Timestamp) -> PortReport {
         let before = self.baseline.ports_of(&ports.service);
@@ -126,7 +114,7 @@ impl Evidence {
 
     /// Adds the times of a page. It has to pass again after each new task, since an earlier answer may have come from an old one.
     fn next_page(&self, mut page: PageReport, report: &SiteReport) -> PageReport {
-        let serving_since = site::serving_since(&self.observations).unwrap_or(report.asked_at);
+        let serving_since = servers::serving_since(&self.observations).unwrap_or(report.asked_at);
         let earlier = self
             .observations
             .site
@@ -137,13 +125,15 @@ impl Evidence {
         let passed_at = earlier.passed_at.filter(|at| *at >= serving_since);
 
         let is_wrong = site::is_wrong(&self.baseline, &self.observations, &page);
-        let has_passed = passed_at.is_some() || (!is_wrong && self.all_listen(report));
-        let erring_since = earlier.erring_since.filter(|at| *at >= serving_since);
-        let has_erred = erring_since.is_some()
+        let has_passed = passed_at.is_some()
+            || (!is_wrong && servers::have_started(&self.baseline, &self.observations, report));
+        let has_erred = earlier.erring_since.is_some()
             || site::is_error(&self.baseline, &self.observations, report, &page);
-        page.passed_at = since(has_passed, passed_at, report.answered_at);
-        page.wrong_since = since(is_wrong, earlier.wrong_since, report.asked_at);
-        page.erring_since = since(is_wrong && has_erred, erring_since, report.answered_at);
+        // All count from the answer, so that one probe which waits behind a slow request fails nothing.
+        let now = report.answered_at;
+        page.passed_at = since(has_passed, passed_at, now);
+        page.wrong_since = since(is_wrong, earlier.wrong_since, now);
+        page.erring_since = since(is_wrong && has_erred, earlier.erring_since, now);
         page
     }
 }

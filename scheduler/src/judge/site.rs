@@ -2,13 +2,13 @@
 //!
 //! These rules use the time of the last probe, and not the present time. So a new leader fails no update by an old answer.
 
+use super::servers::{self, is_deaf, listeners, serving_since};
 use super::{
-    Baseline, Extent, Failure, Fault, Observations, Role, ServiceObservation, SlotState, database,
-    reasons,
+    Baseline, Extent, Failure, Fault, Observations, ServiceObservation, database, reasons,
 };
 use api::model::{
-    AnswerKind, FailedRequests, FailureCause, PageReport, START_TIME_MS, SiteReport, Timestamp,
-    WARM_UP_MS,
+    AnswerKind, FailedRequests, FailureCause, Message, PageReport, START_TIME_MS, SiteAnswer,
+    SiteReport, Timestamp, WARM_UP_MS,
 };
 
 /// Time for which a page that had passed may give wrong answers.
@@ -27,6 +27,8 @@ pub(super) struct SiteState {
     /// Start of the last round of probes. `None` if the update needs none.
     pub asked_at: Option<Timestamp>,
     pub sign: Option<Failure>,
+    /// The first new tasks have not passed, so no further replica may be replaced.
+    pub holds_replicas: bool,
 }
 
 /// Something that is wrong now, and fails the update if it lasts until its deadline.
@@ -34,6 +36,8 @@ pub(super) struct SiteState {
 struct Problem {
     cause: FailureCause,
     fault: Fault,
+    /// Shorter words for a wrong answer that a slow start explains.
+    calm_reason: Option<Message>,
     deadline: Timestamp,
     /// Time from which users see it.
     shown_from: Timestamp,
@@ -48,6 +52,9 @@ impl Problem {
     fn into_sign(mut self) -> Failure {
         if !self.is_error {
             self.cause = FailureCause::Route;
+        }
+        if let Some(reason) = self.calm_reason.take() {
+            self.fault.reason = reason;
         }
         self.into_failure()
     }
@@ -80,15 +87,17 @@ pub(super) fn judge(
             });
         }
     };
+    let problems = problems(baseline, observations, report);
     let mut state = SiteState {
         asked_at: Some(report.asked_at),
+        holds_replicas: serving_since(observations).is_some()
+            && (!report.has_pages || !problems.is_empty()),
         ..SiteState::default()
     };
-    if !is_current(report, observations, baseline) {
+    if !is_current(report, observations) {
         return Ok(state);
     }
 
-    let problems = problems(baseline, observations, report);
     if let Some(overdue) = problems
         .iter()
         .find(|problem| problem.deadline <= report.answered_at)
@@ -117,47 +126,9 @@ pub(super) fn needs_probes(baseline: &Baseline, observations: &Observations) -> 
     !baseline.pages.is_empty() || listeners(baseline, observations).next().is_some()
 }
 
-/// Returns the changed services that the pages may need. They don't need a worker, which may take minutes to finish its last job.
-pub(super) fn servers(observations: &Observations) -> impl Iterator<Item = &ServiceObservation> {
-    observations.services.iter().filter(|service| {
-        let has_tasks = service
-            .slots
-            .iter()
-            .any(|slot| !matches!(slot.state, SlotState::Finished { .. }));
-        service.is_changed && has_tasks && matches!(service.role, Role::Server | Role::Database)
-    })
-}
-
-/// Returns the changed services that have to listen, because they did before.
-pub(super) fn listeners<'a>(
-    baseline: &'a Baseline,
-    observations: &'a Observations,
-) -> impl Iterator<Item = &'a ServiceObservation> {
-    servers(observations).filter(|service| baseline.has_listened(&service.name))
-}
-
-/// Returns the time since which the new version answers: each changed server has a ready task, and no migration runs.
-pub(super) fn serving_since(observations: &Observations) -> Option<Timestamp> {
-    let is_migrating = observations
-        .migrations
-        .iter()
-        .filter_map(|name| observations.service(name))
-        .flat_map(|job| &job.slots)
-        .any(|slot| !matches!(slot.state, SlotState::Finished { .. }));
-    if is_migrating {
-        return None;
-    }
-    let mut since = observations.started_at;
-    for service in servers(observations) {
-        since = since.max(service.last_ready_at()?);
-    }
-    Some(since)
-}
-
 /// Returns true if a report describes the tasks that serve now.
-fn is_current(report: &SiteReport, observations: &Observations, baseline: &Baseline) -> bool {
-    let has_pages = report.has_pages || baseline.pages.is_empty();
-    has_pages && serving_since(observations).is_some_and(|since| since <= report.asked_at)
+pub(super) fn is_current(report: &SiteReport, observations: &Observations) -> bool {
+    report.has_pages && serving_since(observations).is_some_and(|since| since <= report.asked_at)
 }
 
 /// Returns true if a page gives an answer that can fail the update (rule 1).
@@ -177,28 +148,6 @@ pub(super) fn is_wrong(
     is_touched && !page.url.is_empty() && page.answer.kind == AnswerKind::Closed
 }
 
-/// Returns true if a service that has to listen has no port that other containers can reach.
-pub(super) fn is_deaf(service: &ServiceObservation, report: &SiteReport) -> bool {
-    report
-        .ports_of(&service.name)
-        .is_some_and(|reported| reported.ports.open.is_empty())
-}
-
-/// Returns the time since which all services listen on as many ports as before.
-pub(super) fn listening_since(
-    baseline: &Baseline,
-    observations: &Observations,
-    report: &SiteReport,
-) -> Option<Timestamp> {
-    let mut since = observations.started_at;
-    for service in listeners(baseline, observations) {
-        if let Some(reported) = report.ports_of(&service.name) {
-            since = since.max(reported.listens_since?);
-        }
-    }
-    Some(since)
-}
-
 /// Returns true if a program gives a page's wrong answer although it listens, so that a slow start doesn't explain it.
 pub(super) fn is_error(
     baseline: &Baseline,
@@ -207,34 +156,9 @@ pub(super) fn is_error(
     page: &PageReport,
 ) -> bool {
     if page.answer.may_be_starting() {
-        return listens_on_loopback(baseline, observations, report);
+        return servers::listens_on_loopback(baseline, observations, report);
     }
-    listening_since(baseline, observations, report).is_some()
-}
-
-/// Returns true if a service has moved a port to a loopback address. A database may do that while it upgrades its files.
-fn listens_on_loopback(
-    baseline: &Baseline,
-    observations: &Observations,
-    report: &SiteReport,
-) -> bool {
-    servers(observations)
-        .filter(|service| service.role != Role::Database)
-        .any(|service| loopback_port(baseline, report, &service.name).is_some())
-}
-
-/// Returns a port that other containers could reach before the update, and that a service now has on a loopback address only.
-pub(super) fn loopback_port(
-    baseline: &Baseline,
-    report: &SiteReport,
-    service: &str,
-) -> Option<u32> {
-    let before = &baseline.ports_of(service)?.open;
-    let after = &report.ports_of(service)?.ports;
-    before
-        .difference(&after.open)
-        .copied()
-        .find(|port| after.loopback.contains(port))
+    servers::all_listen_as_before(baseline, observations, report)
 }
 
 /// Returns the problems of a site, those of the pages first, since visitors see them.
@@ -250,7 +174,7 @@ fn problems(baseline: &Baseline, observations: &Observations, report: &SiteRepor
     let requests = report
         .failed_requests
         .iter()
-        .filter_map(|failed| of_requests(observations, report, failed));
+        .filter_map(|failed| of_requests(baseline, observations, report, failed));
     pages.chain(ports).chain(requests).collect()
 }
 
@@ -262,7 +186,7 @@ fn of_page(
 ) -> Problem {
     let databases_until = database::others_starting_until(observations, &page.service);
     let wrong_since = page.wrong_since.unwrap_or(report.answered_at);
-    let start_period_ms = servers(observations)
+    let start_period_ms = servers::changed(observations)
         .map(|service| service.start_period_ms)
         .max()
         .unwrap_or(0);
@@ -275,7 +199,8 @@ fn of_page(
             start.plus_ms(start_period_ms).plus_ms(WARM_UP_MS)
         }
         (None, _) => {
-            let starts = servers(observations).filter_map(ServiceObservation::started_at);
+            let slots = servers::changed(observations).flat_map(|service| &service.slots);
+            let starts = slots.filter_map(|slot| slot.started_at);
             let start = starts.fold(observations.started_at.max(databases_until), Timestamp::max);
             start.plus_ms(start_period_ms).plus_ms(START_TIME_MS)
         }
@@ -287,6 +212,8 @@ fn of_page(
             FailureCause::Route
         },
         fault: reasons::of_page(baseline, observations, report, page),
+        calm_reason: (!is_error)
+            .then(|| reasons::of_starting_page(baseline, observations, report, page)),
         deadline,
         shown_from: wrong_since.plus_ms(if is_error { 0 } else { QUICK_START_MS }),
         is_of_start: page.passed_at.is_none(),
@@ -304,6 +231,7 @@ fn of_deaf_service(
     Some(Problem {
         cause: FailureCause::Route,
         fault: Fault::new(&service.name, reasons::of_ports(baseline, report, service)?),
+        calm_reason: None,
         deadline: start.plus_ms(service.start_time_ms()),
         shown_from: service.last_ready_at()?.plus_ms(QUICK_START_MS),
         is_of_start: true,
@@ -319,11 +247,14 @@ pub fn are_decisive(failed: &FailedRequests) -> bool {
 }
 
 fn of_requests(
+    baseline: &Baseline,
     observations: &Observations,
     report: &SiteReport,
     failed: &FailedRequests,
 ) -> Option<Problem> {
-    if !are_decisive(failed) {
+    let may_be_starting = SiteAnswer::with_status(failed.status).may_be_starting()
+        && !servers::all_listen_as_before(baseline, observations, report);
+    if !are_decisive(failed) || may_be_starting {
         return None;
     }
     // Errors during the start of a database count only if one more follows after it.
@@ -339,6 +270,7 @@ fn of_requests(
     Some(Problem {
         cause: FailureCause::Requests,
         fault: reasons::of_requests(observations, failed),
+        calm_reason: None,
         deadline,
         shown_from: Timestamp::default(),
         is_of_start: false,

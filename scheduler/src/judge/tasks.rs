@@ -129,8 +129,7 @@ pub(super) fn is_troubled(observations: &Observations) -> bool {
     observations
         .services
         .iter()
-        .flat_map(|service| &service.slots)
-        .any(|slot| slot.crash.is_some() || slot.obstacle.is_some())
+        .any(ServiceObservation::is_troubled)
 }
 
 /// Returns the times of an update once each slot is ready, has finished, or is a tolerated failure.
@@ -155,7 +154,7 @@ pub(super) fn readiness(observations: &Observations, now: Timestamp) -> Option<R
     Some(readiness)
 }
 
-/// Returns the times at which the trouble of a slot may become a failure, or be forgotten.
+/// Returns the times at which the trouble of a slot may become a failure, or a task has been watched for long enough.
 pub(super) fn deadlines(observations: &Observations) -> Vec<Timestamp> {
     let mut times = Vec::new();
     for service in &observations.services {
@@ -163,10 +162,9 @@ pub(super) fn deadlines(observations: &Observations) -> Vec<Timestamp> {
             if slot.obstacle.is_some() {
                 times.push(end_of_patience(observations));
             }
-            if slot.crash.is_none() {
-                continue;
+            if slot.crash.is_some() {
+                times.extend(deadline(observations, service));
             }
-            times.extend(deadline(observations, service));
             if let SlotState::Ready { since, stable_at } = slot.state {
                 times.push(since.plus_ms(service.monitor_ms));
                 times.extend(stable_at);

@@ -133,6 +133,33 @@ fn rule_2_a_program_has_time_to_start() {
 }
 
 #[test]
+fn rule_2_a_page_passes_only_once_each_changed_service_has_started() {
+    // The program behind a Unix socket looks like a worker, and its old task still answers at first.
+    let steps = [
+        (0, Ready("app")),
+        (0, Listens("app")),
+        (0, Page(200)),
+        (1, Page(502)),
+        (2, Ready("worker")),
+        (10, Page(200)),
+    ];
+    check(
+        &Stack::behind_nginx().with_worker(),
+        &[(&steps, "passes at 15")],
+    );
+}
+
+#[test]
+fn rule_2_no_further_replica_is_replaced_while_a_page_is_wrong() {
+    let stack = Stack::behind_nginx();
+    let held =
+        |status| Story::new(&stack).held_after(&[Ready("app"), Listens("app"), Page(status)]);
+    assert_eq!(held(500), ["app"]);
+    assert_eq!(held(502), ["app"]);
+    assert!(held(200).is_empty());
+}
+
+#[test]
 fn rule_2_a_service_without_an_earlier_version_may_restart_for_a_minute() {
     let new = Ready("new");
     let crashes = Crashes("new");

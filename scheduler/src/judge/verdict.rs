@@ -18,8 +18,8 @@ pub struct Wait {
     pub sign: Option<Failure>,
     /// A task has crashed, or lacks a node or an image.
     pub is_troubled: bool,
-    /// Workers that have failed after a migration, while the site has no verdict yet. Their updates replace no further task.
-    pub failed_workers: Vec<String>,
+    /// Services whose updates replace no further task: those whose pages have not passed, and workers that have failed.
+    pub held_services: Vec<String>,
 }
 
 /// The step of an update that the judge waits for.

@@ -11,6 +11,7 @@
 //! | any other | nothing, so a dependency that fails later stops nothing |
 
 use crate::view::{Condition, TaskView, is_live};
+use api::findings::has_no_node;
 use api::model::Reason;
 use api::model::{
     ClusterSpec, Dependency, DependencyCondition, Message, NodeState, START_ORDER_MS, Service,
@@ -71,8 +72,12 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         };
         let is_updating =
             other.paused().is_none() && other.update.iter().any(|it| !it.state.has_ended());
-        // A deploy resumes a paused update without a new revision.
-        let is_resumed_with_it = is_updating && update_start(other) == update_start(service);
+        // A deploy resumes a paused update without a new revision. One that still lacks a node delays nothing.
+        let is_resumed_with_it = is_updating
+            && update_start(other) == update_start(service)
+            && !state
+                .tasks_of_service(other.id)
+                .any(|task| has_no_node(task));
         let is_awaited = match on.condition {
             DependencyCondition::Completed => !is_rollback && !is_kept,
             _ if is_resumed_with_it => true,

@@ -261,25 +261,27 @@ fn assess(
         Standing::WithRelease(verdict) => verdict.clone(),
         Standing::Alone | Standing::AloneUntilFailure => judge_alone(plan, status, evidence, now),
     };
-    match &verdict {
-        Verdict::Failed(failure) if is_at_fault(service, failure) => {
-            if matches!(standing, Standing::AloneUntilFailure) {
-                return Rollout::Held;
-            }
-            if let Some(rollout) = after_failure(plan, status, failure) {
-                return rollout;
-            }
-        }
-        Verdict::Starting(wait) if wait.failed_workers.contains(&service.spec.name) => {
+    if let Verdict::Failed(failure) = &verdict
+        && is_at_fault(service, failure)
+    {
+        if matches!(standing, Standing::AloneUntilFailure) {
             return Rollout::Held;
         }
-        _ => {}
+        if let Some(rollout) = after_failure(plan, status, failure) {
+            return rollout;
+        }
     }
     if let Some(rollout) = refusal.and_then(|pause| by_failure_action(service, status, pause)) {
         return rollout;
     }
     if !is_rebalance && let Some(pause) = held_up(plan) {
         return Rollout::Paused(pause);
+    }
+
+    if let Verdict::Starting(wait) = &verdict
+        && wait.held_services.contains(&service.spec.name)
+    {
+        plan.update.outdated.clear();
     }
 
     // A release passes only once all its tasks are replaced.

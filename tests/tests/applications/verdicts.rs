@@ -23,7 +23,7 @@ configs:
       read -r _ path _
       while read -r line && [ $${{#line}} -gt 1 ]; do :; done
       [ $$path = / ] && status='302 Found\r\nLocation: /login' || status='{status}'
-      [ $$V = broken ] && status='500 Error'
+      [ $$V = broken -o -e /outage ] && status='500 Error'
       printf "HTTP/1.0 $$status\r\nContent-Length: $${{#V}}\r\n\r\n$$V"
 "#
     )
@@ -67,17 +67,43 @@ fn a_first_release_warns_about_an_answer_that_fails_a_later_one() {
 }
 
 #[test]
-fn a_release_inherits_no_answer_from_one_that_has_failed() {
+fn an_outage_fails_no_release_unless_a_version_without_a_verdict_has_caused_it() {
     in_lab(1, |[node]| {
         write_site(node, "200 OK", "")?;
-        node.ok("sed -i 's/monitor: 1s/&, failure_action: continue/' compose.yml; V=1 c deploy s")?;
-        failed(node, "V=broken c deploy s")?;
+        node.ok("V=1 c deploy s")?;
 
+        node.ok("V=broken c deploy --detach s")?;
+        node.prints_soon(VISIT, "broken 500")?;
         write_site(node, "500 Error", "")?;
+        contains(
+            &failed(node, "V=3 c deploy s")?,
+            &["answered 200 in an earlier version", "back on release 1"],
+        )?;
+
+        node.ok("c exec s_web touch /outage")?;
         node.prints(
-            "V=3 c deploy s",
+            "V=4 c deploy s",
             "answered 500 (at /login, after a redirect), and failed before",
         )
+    });
+}
+
+#[test]
+fn a_wrong_answer_costs_only_the_first_replica() {
+    in_lab(1, |[node]| {
+        write_site(node, "200 OK", "")?;
+        node.ok(
+            "sed -i 's/deploy: {update/deploy: {replicas: 3, update/' compose.yml; V=1 c deploy s",
+        )?;
+        failed(node, "V=broken c deploy s")?;
+        let broken =
+            "c service ps --format json s_web | jq '[.[] | select(.release == 2)] | length'";
+        ensure!(
+            node.ok(broken)? == "1",
+            "{}",
+            node.ok("c service ps s_web")?
+        );
+        Ok(())
     });
 }
 
@@ -103,7 +129,7 @@ fn after_a_migration_only_a_failed_worker_is_rolled_back() {
         contains(
             &failed(node, "V=2 c deploy s")?,
             &[
-                "service s_worker is back on release 1",
+                "service s_worker is back on its earlier version",
                 "the migration s_migrate has run",
                 "`clusterctl stack rollback s`",
             ],
@@ -121,7 +147,10 @@ fn after_a_migration_only_a_failed_worker_is_rolled_back() {
         node.prints(VISIT, "2 200")?;
         node.prints("c exec s_worker env", "V=1")?;
 
-        node.prints("c stack rollback --to 1 s", "back at release 1")?;
+        contains(
+            &node.ok("c stack rollback --to 1 s")?,
+            &["the migration s_migrate has run since release 1"],
+        )?;
         node.prints(VISIT, "1 200")
     });
 }

@@ -109,7 +109,7 @@ impl<'a> Screen<'a> {
                 self.starts.clear();
                 if release.is_returning {
                     self.progress.show(&format!(
-                        "release {} has failed; going back",
+                        "release {} has failed; rolling back",
                         release.number
                     ));
                 }

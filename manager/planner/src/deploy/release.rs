@@ -99,7 +99,7 @@ impl Plan {
         if before.level() >= LEVEL_0_6 {
             release.watch = std::mem::take(&mut self.watch);
             if let Some(measured) = &author.site {
-                watch::add_site(&self.state, &mut release, measured);
+                watch::add_site(before, &self.state, &mut release, measured);
             }
             self.reply.add_remarks(watch::remarks(before, &release));
         }

@@ -8,14 +8,15 @@ use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::release::rollback::at_risk;
 use crate::{lookup, volumes};
 use api::model::{
-    Feature, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData, ReleaseResult,
-    RestoreSource, Route, ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus,
-    is_folder, short_snapshot,
+    DependencyCondition, Feature, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData,
+    ReleaseResult, RestoreSource, Route, ServiceId, ServiceSpec, StackSpec, Timestamp, UpdateState,
+    UpdateStatus, is_folder, short_snapshot,
 };
 use api::proto::{DeployStackReply, SettingChange, StackChange, stack_change::Action};
 use api::state::{Op, State};
 use api::{message, warning};
 use scheduler::releases::{reaching_data, restore_point};
+use std::collections::BTreeSet;
 
 /// Request for a rollback.
 #[derive(Debug, Default)]
@@ -69,7 +70,7 @@ pub fn rollback(
     for spec in release
         .services
         .iter()
-        .filter(|spec| stored.service(&spec.name) != Some(spec))
+        .filter(|spec| request.ran.is_some() && stored.service(&spec.name) != Some(spec))
     {
         plan.reply.add_remark(format!(
             "service {} returns as it ran then, which differs from release {}",
@@ -199,14 +200,12 @@ fn data_warnings(state: &State, target: &Release) -> Vec<Message> {
 
 /// Warns if the code of `target` will meet a database that a later release has migrated.
 fn migration_warning(state: &State, target: &Release) -> Option<Message> {
-    let migrations: Vec<&str> = state
-        .services_of_stack(&target.stack)
-        .filter(|job| state.is_awaited_job(job) && !target.has(&job.spec.name, &job.spec.template))
-        .filter(|job| {
-            let mut tasks = state.tasks_of_service(job.id);
-            tasks.any(|task| state.is_current(job, task) && task.has_started())
-        })
-        .map(|job| job.spec.name.as_str())
+    let later = state
+        .applied_releases(&target.stack)
+        .take_while(|release| release.number > target.number && !release.returns_data());
+    let migrations: BTreeSet<&str> = later
+        .filter(|release| release.restores.is_none())
+        .flat_map(|release| migrations_of(state, release))
         .collect();
     if migrations.is_empty() {
         return None;
@@ -216,6 +215,35 @@ fn migration_warning(state: &State, target: &Release) -> Option<Message> {
         api::text::few(migrations),
         target.number
     ))
+}
+
+/// Returns the changed jobs of a deploy that other services wait for, and that have run.
+fn migrations_of<'a>(state: &State, release: &'a Release) -> Vec<&'a str> {
+    if let Some(rollback) = &release.rollback {
+        return rollback.migrations.iter().map(String::as_str).collect();
+    }
+    let mut names = Vec::new();
+    for dependency in release.services.iter().flat_map(|spec| &spec.depends_on) {
+        let name = dependency.service.as_str();
+        let is_migration = dependency.condition == DependencyCondition::Completed
+            && release.watch.changed.contains(name);
+        if is_migration
+            && (release.result == ReleaseResult::Succeeded || has_started(state, release, name))
+        {
+            names.push(name);
+        }
+    }
+    names
+}
+
+/// Returns true if a task of a service has started with its configuration in a release.
+fn has_started(state: &State, release: &Release, name: &str) -> bool {
+    let service = state.service_by_name(name).into_iter();
+    service
+        .flat_map(|service| state.tasks_of_service(service.id))
+        .filter(|task| task.has_started())
+        .filter_map(|task| state.template(task))
+        .any(|template| release.has(name, template))
 }
 
 /// Warns about each volume that has gone since its stack was removed, and that the rollback doesn't restore.

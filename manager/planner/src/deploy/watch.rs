@@ -3,7 +3,8 @@
 use crate::site::{self, Measurement};
 use api::model::{
     FailureAction, LEVEL_0_6, LEVEL_0_7, Message, PageReport, Release, ReleaseResult, ReleaseWatch,
-    Service, ServiceSpec, SiteCheck, StackSpec, Timestamp, UpdateWatch,
+    RollbackStep, Service, ServicePorts, ServiceSpec, SiteAnswer, SiteCheck, StackSpec, Timestamp,
+    UpdateWatch,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -25,36 +26,82 @@ pub(super) fn of_file(stack: &StackSpec) -> ReleaseWatch {
 }
 
 /// Adds the routes and ports of a release, each with its answer before the release. Leaves out the services that are stopped `after` it.
-pub(super) fn add_site(after: &State, release: &mut Release, measured: &Measurement) {
+pub(super) fn add_site(
+    before: &State,
+    after: &State,
+    release: &mut Release,
+    measured: &Measurement,
+) {
     let running = release
         .services
         .iter()
         .filter(|spec| !after.is_stopped(&spec.name));
-    release.watch.checks = baseline_pages(running, measured);
-    release.watch.listened.clone_from(&measured.ports);
-    release.watch.awaits_site = true;
-    add_pages_of_target(after, release);
-}
+    let mut pages = all_pages(running, measured);
+    let mut ports = measured.ports.clone();
 
-/// Lets a manual rollback fail unless it brings back the pages that worked in its target. A rollback that succeeds makes the next
-/// one go further back, which for `--data` would lose more than the user meant.
-fn add_pages_of_target(state: &State, release: &mut Release) {
-    let target = state
+    let last = before.applied_releases(&release.stack).next();
+    if let Some(last) = last.filter(|last| runs_unproven(before, last)) {
+        inherit_pages(&mut pages, &last.watch.checks, |check| check.before);
+        inherit_ports(&mut ports, &last.watch.listened);
+    }
+    // A rollback that succeeds makes the next one go further back, which for `--data` would lose more than the user meant.
+    let target = before
         .applied_releases(&release.stack)
         .find(|earlier| Some(earlier.number) == release.restores);
-    for earlier in target.iter().flat_map(|target| &target.watch.checks) {
-        let mut own = release.watch.checks.iter_mut();
-        if let Some(check) = own.find(|check| check.is_at(earlier))
-            && !check.before.works()
-            && earlier.after.works()
-        {
-            check.before = earlier.after;
+    if let Some(target) = target {
+        inherit_pages(&mut pages, &target.watch.checks, |check| check.after);
+    }
+
+    release.watch.checks = without_closed_ports(pages);
+    release.watch.listened = ports;
+    release.watch.awaits_site = true;
+}
+
+/// Returns true if some of a release runs that has neither passed nor been rolled back, or if the earlier version no longer starts.
+///
+/// Its wrong answers must not excuse the next release. That one would succeed with a broken site, and later rollbacks would
+/// return to it.
+fn runs_unproven(state: &State, release: &Release) -> bool {
+    let is_rolled_back = release.returned().is_some_and(|rollback| {
+        rollback.step == RollbackStep::Done
+            && rollback.stays.is_empty()
+            && rollback.problem.is_empty()
+    });
+    release.result != ReleaseResult::Succeeded && !is_rolled_back && !state.is_mended(release)
+}
+
+/// Gives each page that doesn't work now its `answer` in `earlier`, if that one worked.
+fn inherit_pages(
+    pages: &mut [SiteCheck],
+    earlier: &[SiteCheck],
+    answer: fn(&SiteCheck) -> SiteAnswer,
+) {
+    for page in pages.iter_mut().filter(|page| !page.before.works()) {
+        let old = earlier.iter().find(|old| old.is_at(page));
+        if let Some(answer) = old.map(answer).filter(|answer| answer.works()) {
+            page.before = answer;
+            page.is_inherited = true;
         }
     }
 }
 
-/// Returns the routes of some services, and their published ports that listen now, each with its present answer.
-fn baseline_pages<'a>(
+/// Gives each service that doesn't listen now its `earlier` ports.
+fn inherit_ports(ports: &mut Vec<ServicePorts>, earlier: &[ServicePorts]) {
+    for old in earlier {
+        ports.retain(|own| own.service != old.service || !own.open.is_empty());
+        if ports.iter().all(|own| own.service != old.service) {
+            ports.push(old.clone());
+        }
+    }
+}
+
+fn without_closed_ports(mut pages: Vec<SiteCheck>) -> Vec<SiteCheck> {
+    pages.retain(|page| !page.url.is_empty() || page.before.works());
+    pages
+}
+
+/// Returns the routes and published ports of some services, each with its present answer.
+fn all_pages<'a>(
     specs: impl Iterator<Item = &'a ServiceSpec>,
     measured: &Measurement,
 ) -> Vec<SiteCheck> {
@@ -63,13 +110,10 @@ fn baseline_pages<'a>(
     for check in &all {
         let present = measured.pages.iter().find(|page| page.is_at(check));
         let present = present.or_else(|| former_address(check, &all, measured));
-        let before = present.map(|page| page.answer).unwrap_or_default();
-        if !check.url.is_empty() || before.works() {
-            pages.push(SiteCheck {
-                before,
-                ..check.clone()
-            });
-        }
+        pages.push(SiteCheck {
+            before: present.map(|page| page.answer).unwrap_or_default(),
+            ..check.clone()
+        });
     }
     pages
 }
@@ -187,11 +231,18 @@ pub fn update_baseline(
     measured: &Measurement,
     at: Timestamp,
 ) -> Option<Op> {
-    let (_, spec) = replaced_service(state, ops)?;
+    let (service, spec) = replaced_service(state, ops)?;
+    let mut pages = all_pages([spec].into_iter(), measured);
+    let mut ports = measured.ports.clone();
+    // The update before this one has no verdict yet.
+    if let Some(earlier) = observe::update_watch(state, service) {
+        inherit_pages(&mut pages, &earlier.checks, |check| check.before);
+        inherit_ports(&mut ports, &earlier.listened);
+    }
     let watch = UpdateWatch {
         started_at: at,
-        checks: baseline_pages([spec].into_iter(), measured),
-        listened: measured.ports.clone(),
+        checks: without_closed_ports(pages),
+        listened: ports,
         report: None,
     };
     let has_listened = watch.listened.iter().any(|ports| !ports.open.is_empty());

@@ -76,18 +76,24 @@ fn of_rollback(release: &Release, back: &AutomaticRollback) -> Message {
     } else {
         format!("the rest of stack {}", release.stack)
     };
+    // Workers may have had an older version than the rest of that release.
+    let target = if back.keeps_site() {
+        "its earlier version".to_owned()
+    } else {
+        format!("release {to}")
+    };
     match back.step {
         RollbackStep::Due | RollbackStep::Switched => {
-            message!("{stack} is returning to release {to}")
+            message!("{stack} is returning to {target}")
         }
         RollbackStep::Refused => {
-            message!("{stack} can't return to release {to} by itself: {problem}")
+            message!("{stack} can't return to {target} by itself: {problem}")
         }
         RollbackStep::Done if !problem.is_empty() => {
-            message!("{stack} is back on release {to}, but {problem}")
+            message!("{stack} is back on {target}, but {problem}")
         }
         RollbackStep::Done => message!(
-            "{stack} is back on release {to}{}",
+            "{stack} is back on {target}{}",
             answers(&release.watch.checks)
         ),
     }

@@ -186,6 +186,18 @@ impl Story {
         "no verdict".into()
     }
 
+    /// Returns the services that replace no further task after these steps.
+    pub(super) fn held_after(mut self, steps: &[Step]) -> Vec<String> {
+        for step in steps {
+            self.take(*step);
+        }
+        self.probe();
+        match self.evidence.verdict(self.now) {
+            Verdict::Starting(wait) => wait.held_services,
+            verdict => panic!("the judge doesn't wait: {verdict:?}"),
+        }
+    }
+
     fn take(&mut self, step: Step) {
         match step {
             Step::Starts(name) => self.start(name, SlotState::Starting),

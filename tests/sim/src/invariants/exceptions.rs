@@ -47,6 +47,9 @@ exceptions! {
     /// Failed releases cost no capacity: an earlier revision of the same series has written data in the slot, so only a user
     /// may return it.
     SlotHasWrittenData,
+    /// Failed releases cost no capacity: a changed service of the stack with a volume may be a database that is starting, so the
+    /// task gets further attempts.
+    DatabaseIsStarting,
 
     /// Placements are allowed: a slot returns to the revision that has worked, and doesn't wait for dependencies again.
     ReturnSkipsDependencies,

@@ -3,7 +3,9 @@
 
 use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
-use api::model::{FailureAction, Service, ServiceId, Task, TaskState, Timestamp};
+use api::model::{
+    FailureAction, START_TIME_MS, Service, ServiceId, Task, TaskState, Timestamp, WARM_UP_MS,
+};
 use api::state::{Event, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +37,22 @@ fn has_failed_early(service: &Service, task: &Task) -> bool {
         && task.status.state == TaskState::Failed
         && task.has_exited()
         && task.status.ready_ms.is_none_or(is_early)
+}
+
+/// Returns true if a task was created while another service of its stack, with a volume, had the time to start after a change.
+fn has_met_starting_database(state: &Cluster, service: &Service, task: &Task) -> bool {
+    let stack = service.spec.stack.iter();
+    stack
+        .flat_map(|stack| state.services_of_stack(stack))
+        .filter(|other| other.id != service.id && !other.spec.template.container.mounts.is_empty())
+        .any(|other| {
+            let changed_at = match &other.update {
+                Some(update) if !update.state.has_ended() => return true,
+                Some(update) => update.ended_at,
+                None => other.meta.created_at,
+            };
+            task.meta.created_at < changed_at.plus_ms(START_TIME_MS + WARM_UP_MS)
+        })
 }
 
 impl Invariant for State {
@@ -77,6 +95,10 @@ impl Invariant for State {
                 if !self.with_data.insert((service.id, since, task.slot)) {
                     excused.note(Exception::SlotHasWrittenData);
                 }
+                continue;
+            }
+            let has_met_database = has_met_starting_database(state, service, task);
+            if excused.by(Exception::DatabaseIsStarting, has_met_database) {
                 continue;
             }
             *count += 1;

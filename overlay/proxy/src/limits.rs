@@ -122,7 +122,7 @@ fn the_manual_lists_the_limits() {
 | Wrong passwords of an address | {wrong_passwords}, then one a second | 429 |
 | Responses being compressed | {COMPRESSIONS_MAX} | sent as they are |
 | Drain | {drain:?} | closed |
-| Records of requests, without queries | {records} | the oldest is replaced |",
+| Records of requests, with a hash in place of the query | {records} | the oldest is replaced |",
         requests / 2
     );
     manual::check_table("design/proxy.md", "| Limit | Value | Beyond it |", &[rows]);

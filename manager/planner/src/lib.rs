@@ -38,6 +38,7 @@ mod size_limit;
 pub mod sources;
 pub mod stacks;
 pub mod standbys;
+mod staying;
 pub mod stops;
 #[cfg(test)]
 mod testing;

@@ -35,7 +35,7 @@ pub fn matters(event: &Event) -> bool {
             matches!(
                 key.kind,
                 RecordKind::RouteSettings | RecordKind::StackClone | RecordKind::UpdateWatch
-            ) || release.is_some_and(|it| it.result != ReleaseResult::Succeeded)
+            ) || release.is_some_and(|release| release.result != ReleaseResult::Succeeded)
         }
         Event::Level(..)
         | Event::Volume(..)

@@ -5,6 +5,7 @@
 //! - The earlier release doesn't mount that data, so the return would leave it behind.
 //! - Or the image has changed, and is not the user's own application. An older database may damage a newer one's files.
 
+use crate::lookup;
 use crate::refusal::Refusal;
 use api::model::{
     ContainerSpec, FailureAction, MountSource, NodeId, NodeState, Release, ReleaseResult, Service,
@@ -52,6 +53,15 @@ struct Writer<'a> {
     path: &'a str,
 }
 
+/// Returns the release to which a failed one is rolled back, with the services that it had left running.
+///
+/// # Errors
+/// If it is no longer kept.
+pub fn target(state: &State, failed: &Release) -> Result<Release, Refusal> {
+    let number = failed.rollback.as_ref().map_or(0, |rollback| rollback.to);
+    Ok(state.as_served(lookup::release(state, &failed.stack, number)?))
+}
+
 /// Returns the tasks whose nodes have to compare their volumes.
 #[must_use]
 pub fn comparisons(state: &State, failed: &Release) -> Vec<Comparison> {
@@ -80,7 +90,7 @@ pub fn awaits_starts(state: &State, failed: &Release, now: Timestamp) -> bool {
 
 /// Returns the tasks that have had data which is at risk, each once.
 fn writing_tasks<'a>(state: &'a State, failed: &Release) -> Vec<&'a Task> {
-    let Ok(target) = super::target(state, failed) else {
+    let Ok(target) = target(state, failed) else {
         return Vec::new();
     };
     let ids: BTreeSet<TaskId> = risks_of_rollback(state, failed, &target)
@@ -123,7 +133,7 @@ pub fn at_risk(state: &State, running: &Release, target: &Release) -> Vec<Stayin
 ///
 /// # Errors
 /// If a service that stays has taken its data over from another one, which would return beside it.
-pub(super) fn staying(
+pub fn services(
     state: &State,
     failed: &Release,
     target: &Release,

@@ -31,7 +31,7 @@
 //!    changed job that another service waits for.
 //! 5. **Exception.** A service stays on the new version if its image and the files in its volumes have both changed, or if it has
 //!    written to a new volume. The first test doesn't apply to an image that the stack builds without a `VOLUME` there, and neither
-//!    applies with `failure_action: rollback`. The nodes compare the files for `planner::release::rollback`.
+//!    applies with `failure_action: rollback`. The nodes compare the files for `planner::staying`.
 //! 6. **After success**, problems are findings.
 //!
 //! `failure_action` only chooses what follows a verdict. Failed replicas within `max_failure_ratio` are left out of it.

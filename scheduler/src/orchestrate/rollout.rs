@@ -427,10 +427,11 @@ fn has_unmoved_tasks(state: &State, status: &UpdateStatus) -> bool {
 /// Returns the status of an update that has no failure now.
 fn going_on(plan: &Plan<'_, '_>, status: &UpdateStatus, state: UpdateState) -> UpdateStatus {
     let update = &plan.update;
-    let waits = update
-        .waits_for_members
-        .clone()
-        .filter(|_| update.has_outdated());
+    let waits = if update.has_outdated() {
+        update.waits_for_members.clone()
+    } else {
+        None
+    };
     let reason = status.message.reason();
     let (message, cause) = match (state.is_rollback(), reason) {
         (true, Some(Reason::RollbackRequested)) => {

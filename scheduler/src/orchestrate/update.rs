@@ -83,7 +83,10 @@ impl<'a> RollingUpdate<'a> {
         let service: &'a Service = tasks.service;
         let policy = update_policy(service);
         let down = Down::of(state, tasks, policy);
-        let is_rollback = service.update.iter().any(|it| it.state.is_rollback());
+        let is_rollback = service
+            .update
+            .iter()
+            .any(|update| update.state.is_rollback());
         let spec = &service.spec;
         Self {
             parallelism: match policy.parallelism {
@@ -102,7 +105,7 @@ impl<'a> RollingUpdate<'a> {
             ending: BTreeSet::new(),
             accepted_failures: 0,
             spare: down.as_ref().map_or(usize::MAX, Down::spare),
-            waits_for_members: down.and_then(|it| it.update_message(state, is_rollback)),
+            waits_for_members: down.and_then(|down| down.update_message(state, is_rollback)),
         }
     }
 

@@ -5,7 +5,7 @@
 use super::switch::as_file;
 use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, warnings};
 use crate::refusal::{OLD_MANAGER, Refusal};
-use crate::release::rollback::at_risk;
+use crate::staying::at_risk;
 use crate::{lookup, volumes};
 use api::model::{
     DependencyCondition, Feature, Message, PayloadId, PayloadKey, Reason, Release, ReleaseData,

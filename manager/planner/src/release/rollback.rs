@@ -1,13 +1,11 @@
 //! Rolls a failed release back to the one that served before it: rules 4 and 5 of [`scheduler::judge`].
 
-mod data;
-
-pub use data::{Comparison, at_risk, awaits_starts, comparisons};
+pub use crate::staying::{Comparison, awaits_starts, comparisons};
 
 use crate::admit::{Caller, admit};
 use crate::refusal::Refusal;
 use crate::sources::admission::admit_release;
-use crate::{deploy, lookup};
+use crate::{deploy, staying};
 use api::model::{Release, Timestamp};
 use api::state::{Op, State};
 use scheduler::releases::steps::Step;
@@ -40,7 +38,7 @@ fn admitted(
     now: Timestamp,
     ids: impl FnMut() -> u128,
 ) -> Result<Vec<Op>, Refusal> {
-    let target = &target(state, failed)?;
+    let target = &staying::target(state, failed)?;
     admit_release(
         state,
         &target.stack,
@@ -48,13 +46,8 @@ fn admitted(
         &target.services,
         &BTreeSet::new(),
     )?;
-    let stays = data::staying(state, failed, target, compared)?;
+    let stays = staying::services(state, failed, target, compared)?;
     let mut ops = deploy::automatic_rollback(state, failed, target, stays, now, ids)?;
     admit(state, &mut ops, Caller::ADMIN, now)?;
     Ok(ops)
-}
-
-fn target(state: &State, failed: &Release) -> Result<Release, Refusal> {
-    let number = failed.rollback.as_ref().map_or(0, |rollback| rollback.to);
-    Ok(state.as_served(lookup::release(state, &failed.stack, number)?))
 }

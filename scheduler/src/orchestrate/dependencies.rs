@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | the service's first | each dependency to start, become healthy or complete |
 //! | the first after a stop | each dependency to run now |
-//! | the first of an update | jobs, and the new tasks of dependencies that changed with it or later, also behind unchanged ones |
+//! | the first of an update | jobs, and the replacement of all replicas of dependencies that changed with it or later, also behind unchanged ones |
 //! | the first of a rollback | the same, except jobs |
 //! | the successor of one whose machine restarted | each dependency to run now, for a limited time |
 //! | the successor of one whose node is lost | dependencies that are starting, for a limited time |
@@ -83,7 +83,9 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
             _ if is_resumed_with_it => true,
             _ => other.template_revision >= service.template_revision && (is_updating || !is_kept),
         };
-        if is_awaited && !is_met(state, on, true) {
+        // A new client could otherwise connect to a replica that still has the earlier version.
+        let has_earlier_replica = is_updating && has_ready_earlier_task(state, other);
+        if is_awaited && (has_earlier_replica || !is_met(state, on, true)) {
             return Some(on);
         }
         // A service that keeps its tasks, or a job that doesn't run, has waited for nothing.
@@ -93,6 +95,12 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         }
     }
     None
+}
+
+fn has_ready_earlier_task(state: &State, service: &Service) -> bool {
+    state
+        .tasks_of_service(service.id)
+        .any(|task| state.is_ready(task) && !state.is_current(service, task))
 }
 
 fn update_start(service: &Service) -> Option<Timestamp> {

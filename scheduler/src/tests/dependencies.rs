@@ -153,3 +153,26 @@ fn an_update_waits_for_the_new_tasks_of_a_dependency_that_changed_too() {
     cluster.settle();
     assert_eq!(waiting(&cluster, web), [""; 0]);
 }
+
+#[test]
+fn an_update_waits_until_its_dependency_has_replaced_all_replicas() {
+    let (mut cluster, db, web) = two(2);
+    cluster.update(db, |spec| {
+        spec.mode.scale(2);
+        spec.update.delay_ms = 60_000;
+    });
+    cluster.settle();
+    let old_web = cluster.slot(web, 1).id;
+
+    cluster.update(web, |spec| spec.template.force += 1);
+    cluster.update(db, |spec| spec.template.force += 1);
+    for _ in 0..10 {
+        cluster.pass();
+        cluster.run_nodes();
+    }
+    assert!(cluster.state.tasks()[&old_web].is_ready());
+
+    cluster.now = cluster.now.plus_ms(60_000);
+    cluster.settle();
+    assert_ne!(cluster.slot(web, 1).id, old_web);
+}

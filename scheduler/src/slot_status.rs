@@ -229,8 +229,16 @@ pub(crate) fn failure_reason(task: &Task) -> Message {
     why.after(format_args!("task {} failed: ", task.name()))
 }
 
+/// Returns the reason for a task that gets no successor.
+pub(crate) fn final_failure_reason(task: &Task) -> Message {
+    explanation(task).after(format_args!(
+        "task {} has failed and its restart_policy allows no restart: ",
+        task.name()
+    ))
+}
+
 /// Returns the message of a task, or else its exit code.
-pub(crate) fn explanation(task: &Task) -> Message {
+fn explanation(task: &Task) -> Message {
     match (task.status.message.as_str(), task.status.exit_code) {
         ("", Some(code)) => message!("exit code {code}"),
         _ => task.message_without_id(),

@@ -4,7 +4,8 @@
 
 use crate::orchestrate::waits_for_failure;
 use crate::slot_status::{
-    self, SlotStatus, SlotTasks, explanation, failure_reason, is_failure, occupies_node, task_line,
+    self, SlotStatus, SlotTasks, failure_reason, final_failure_reason, is_failure, occupies_node,
+    task_line,
 };
 use api::findings::update_effect;
 use api::message;
@@ -176,12 +177,8 @@ impl Reader<'_> {
         if gets_earlier_version {
             return self.of_failed_task(Stage::Troubled, task);
         }
-        let text = explanation(task).after(format_args!(
-            "task {} has failed and its restart_policy allows no restart: ",
-            task.name()
-        ));
         ServiceProgress {
-            text,
+            text: final_failure_reason(task),
             ..self.of_failed_task(Stage::Failed, task)
         }
     }

@@ -2,7 +2,9 @@
 
 use crate::judge::{Crash, Obstacle, SlotObservation, SlotState};
 use crate::orchestrate::waits_for_failure;
-use crate::slot_status::{self, SlotStatus, SlotTasks, failure_reason, task_line};
+use crate::slot_status::{
+    self, SlotStatus, SlotTasks, failure_reason, final_failure_reason, task_line,
+};
 use api::message;
 use api::model::{FailureCause, Message, NodeState, Service, Task, TaskState, Timestamp};
 use api::state::State;
@@ -173,13 +175,11 @@ impl Observer<'_> {
             FailureCause::Crash if spec.job => FailureCause::Job,
             cause => cause,
         };
-        let mut reason = failure_reason(task);
-        if state == SlotState::Ended && task.status.state == TaskState::Failed {
-            reason = reason.with_cause(format!(
-                "{}, and its restart_policy allows no restart",
-                reason.cause()
-            ));
-        }
+        let reason = if state == SlotState::Ended && task.status.state == TaskState::Failed {
+            final_failure_reason(task)
+        } else {
+            failure_reason(task)
+        };
         Crash {
             started_at: process_start(task),
             at: task.meta.updated_at,

@@ -130,7 +130,10 @@ pub fn serves_despite_failure(
     let baseline = Baseline::of_release(next);
     let needed = dependencies(failed.services.iter());
     let site_works = baseline.pages.iter().any(|page| page.before.works())
-        && !baseline.pages.iter().any(|page| page.before.fails());
+        && !baseline
+            .pages
+            .iter()
+            .any(|page| page.before.fails() || page.is_inherited);
     let mut others = failed
         .services
         .iter()

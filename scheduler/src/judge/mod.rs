@@ -16,7 +16,8 @@
 //!    check sets its own deadline, and a job may run for any time. A job, a new service and an unchanged one may also crash and
 //!    restart within the 60 s. While a changed database is starting, the other services' clocks stand, and a task that starts
 //!    meanwhile may crash. The database's own clock never stands; see `database.rs`. `monitor`, 5 s by default, begins when all
-//!    tasks are ready and the pages have passed. No further replica is replaced while a page is wrong.
+//!    tasks are ready and the pages have passed. After an excused crash, it also waits for the
+//!    end of the database's start. No further replica is replaced while a page is wrong.
 //! 3. **Failure.** A job fails, a deadline passes, or one of these happens before the end of `monitor`:
 //!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service has a route or a published port,
 //!      or listened before.

@@ -142,7 +142,8 @@ pub(super) fn readiness(observations: &Observations, now: Timestamp) -> Option<R
             }
             match slot.state {
                 SlotState::Ready { since, stable_at } => {
-                    readiness.since = readiness.since.max(since);
+                    let excused_until = end_of_excuse(observations, service, slot);
+                    readiness.since = readiness.since.max(since).max(excused_until);
                     readiness.monitor_ms = readiness.monitor_ms.max(service.monitor_ms);
                     readiness.stable_at = readiness.stable_at.max(stable_at?);
                 }
@@ -152,6 +153,20 @@ pub(super) fn readiness(observations: &Observations, now: Timestamp) -> Option<R
         }
     }
     Some(readiness)
+}
+
+/// Returns the time until which a starting database excuses the crashes of a slot that has had one; the epoch for other slots.
+///
+/// `monitor` must not end before that, or a version that keeps crashing would pass between two excused crashes.
+fn end_of_excuse(
+    observations: &Observations,
+    service: &ServiceObservation,
+    slot: &SlotObservation,
+) -> Timestamp {
+    if slot.crash.is_none() || service.may_restart {
+        return Timestamp::default();
+    }
+    database::others_starting_until(observations, &service.name)
 }
 
 /// Returns the times at which the trouble of a slot may become a failure, or a task has been watched for long enough.

@@ -231,7 +231,7 @@ fn rule_2_clocks_stand_while_a_database_starts() {
                     (23, listens),
                     (23, Page(200)),
                 ],
-                "passes at 28",
+                "passes at 40",
             ),
             (
                 &[

@@ -73,12 +73,15 @@ fn an_outage_fails_no_release_unless_a_version_without_a_verdict_has_caused_it()
         node.ok("V=1 c deploy s")?;
 
         node.ok("V=broken c deploy --detach s")?;
-        node.prints_soon(VISIT, "broken 500")?;
+        // The judge has seen the wrong answer, so the next deploy closes this release as failed.
+        node.prints_soon("c status", "answered 500 after it")?;
         write_site(node, "500 Error", "")?;
         contains(
             &failed(node, "V=3 c deploy s")?,
             &["answered 200 in an earlier version", "back on release 1"],
         )?;
+
+        node.prints(VISIT, "1 200")?;
 
         node.ok("c exec s_web touch /outage")?;
         node.prints(

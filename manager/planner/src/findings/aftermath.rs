@@ -207,6 +207,9 @@ fn of_check(check: &SiteCheck) -> Option<Message> {
         }
         403 if is_new => warning!("{title} {after}{redirect}"),
         _ if !after.fails() => return None,
+        _ if before.kind == AnswerKind::Silent => {
+            warning!("{title} {after}{redirect}, and {before} before the release")
+        }
         _ if before.fails() => {
             warning!("{title} {after}{redirect}, and failed before the release too")
         }

@@ -95,7 +95,7 @@ impl Observer<'_> {
             _ if has_exited_well && !self.service.spec.job => {
                 SlotState::Finished { is_restarted: true }
             }
-            SlotStatus::Ready(task) => self.ready(task, crashed.is_some()),
+            SlotStatus::Ready(task) => self.ready(task, crashed.is_some() || task.restarts > 0),
             SlotStatus::Starting(_) => SlotState::Starting,
             _ => SlotState::Waiting,
         };

@@ -131,9 +131,11 @@ fn nodes_behind_one_to_one_nat_reach_each_other_and_themselves() {
     let mut lab = Lab::bare(2);
     let public = [ip("203.0.113.10"), ip("203.0.113.11")];
     // The router translates between the two nodes, and sends nothing back to where it came from.
+    // Where br_netfilter is loaded, its bridge would pass the translated packets on without routing them.
     run_in(
         &lab.underlay,
         "echo 1 > /proc/sys/net/ipv4/ip_forward
+        echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables || true
         nft 'table ip nat {
             chain a { type nat hook prerouting priority -100;
                 ip saddr != 192.168.205.10 ip daddr 203.0.113.10 dnat to 192.168.205.10

@@ -131,7 +131,7 @@ fn nodes_behind_one_to_one_nat_reach_each_other_and_themselves() {
     let mut lab = Lab::bare(2);
     let public = [ip("203.0.113.10"), ip("203.0.113.11")];
     // The router translates between the two nodes, and sends nothing back to where it came from.
-    // Where br_netfilter is loaded, its bridge would pass the translated packets on without routing them.
+    // Turn off br_netfilter for its bridge: with it, the translated packets never arrive.
     run_in(
         &lab.underlay,
         "echo 1 > /proc/sys/net/ipv4/ip_forward

@@ -50,7 +50,7 @@ pub(crate) struct SlotTasks<'a> {
     pub number: u32,
     pub status: SlotStatus<'a>,
     pub all: Vec<&'a Task>,
-    /// Those with the service's current configuration.
+    /// Tasks with the service's current configuration.
     pub current: Vec<&'a Task>,
 }
 

@@ -68,7 +68,7 @@ fn tcp_ports(spec: &ServiceSpec) -> impl Iterator<Item = api::model::IngressPort
 pub struct Scope<'a> {
     pub has_pages: bool,
     pub has_ports: bool,
-    /// Those of these routes that worked before get the long timeout.
+    /// Routes that get the long timeout, if they worked before.
     pub patient: &'a [SiteCheck],
 }
 

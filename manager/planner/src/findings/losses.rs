@@ -438,20 +438,29 @@ fn unprotected(state: &State, service: &Service) -> Vec<String> {
     own.into_iter().map(|data| data.name).collect()
 }
 
+/// Returns the volumes and folders that keep a service on one machine, and are lost with it.
+pub fn lost_with_machine(state: &State, service: &Service) -> Vec<String> {
+    let spec = &service.spec;
+    let is_held = spec.mode.replicas().is_some()
+        && !spec.job
+        && !spec.template.placement.ignore_volumes
+        && !scheduler::has_members(service);
+    if !is_held {
+        return Vec::new();
+    }
+    let mut own = unprotected(state, service);
+    own.retain(|name| !(is_folder(name) && api::model::looks_like_file(name)));
+    own
+}
+
 /// Returns the remark about the volumes and folders of a new stack that are lost with their machine.
 pub fn of_new_stack(state: &State, stack: &str) -> Option<Message> {
     let mut services = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for service in state.services_of_stack(stack) {
-        let spec = &service.spec;
-        let is_held = spec.mode.replicas().is_some()
-            && !spec.job
-            && !spec.template.placement.ignore_volumes
-            && !scheduler::has_members(service);
-        let mut own = unprotected(state, service);
-        own.retain(|name| !(is_folder(name) && api::model::looks_like_file(name)));
-        if is_held && !own.is_empty() {
-            services.insert(spec.name.as_str());
+        let own = lost_with_machine(state, service);
+        if !own.is_empty() {
+            services.insert(service.spec.name.as_str());
             lost.extend(own);
         }
     }
@@ -459,10 +468,9 @@ pub fn of_new_stack(state: &State, stack: &str) -> Option<Message> {
         return None;
     }
     let mut remark = message!(
-        "if a machine is lost, so is its data in {}, and {} {}",
+        "if a machine is lost, so is its data in {}. That stops {}",
         few(lost.iter().map(String::as_str)),
-        few(services.iter().copied()),
-        plural(services.len(), "stops", "stop")
+        few(services.iter().copied())
     );
     let (folders, volumes): (Vec<_>, Vec<_>) = lost.iter().partition(|name| is_folder(name));
     if !volumes.is_empty() {

@@ -934,6 +934,26 @@ fn a_deploy_has_no_note_about_a_volume_that_its_image_has_given_up() {
 }
 
 #[test]
+fn a_deploy_says_once_that_a_volume_keeps_its_service_on_a_node() {
+    let notes = |cluster: &Cluster, file: &StackSpec| {
+        let author = Author::default();
+        let planned = plan(&cluster.state, file, &author, cluster.now, testing::new_id);
+        planned.unwrap().1.notes
+    };
+    let mut cluster = Cluster::new();
+    let first = file("shop_db", "shop_db", None);
+    let told = notes(&cluster, &first);
+    assert_eq!(told.len(), 1, "{told:?}");
+    assert!(told[0].starts_with("if a machine is lost, so is its data in shop_db"));
+
+    cluster.deploy(&first);
+    assert_eq!(notes(&cluster, &first), [""; 0]);
+
+    let told = notes(&cluster, &file("shop_db", "shop_other", None)).concat();
+    assert!(told.contains("stays on the node that has volume shop_other"));
+}
+
+#[test]
 fn the_removal_of_a_node_names_its_bin() {
     let mut cluster = Cluster::new();
     cluster.describe(NodeId(1), |node| {

@@ -1,5 +1,6 @@
 //! Remarks about the data of services, for deploys and for the removal of a node. Pure.
 
+use crate::findings::losses;
 use crate::lookup;
 use api::model::{
     Message, MountSource, NodeId, PathKind, ReleaseData, Service, StackSpec, UpdateOrder,
@@ -22,6 +23,7 @@ pub fn of_deploy(
     let observed = std::cell::LazyCell::new(|| observe(after));
     let mut notes = Vec::new();
     let mut held_notes = Vec::new();
+    let is_new_stack = !before.stacks().contains_key(stack.name.as_str());
     for service in stack
         .services
         .keys()
@@ -32,6 +34,11 @@ pub fn of_deploy(
         let may_be_database = !stack.services[name].is_built;
         notes.extend(super::plugins::notes(after, service));
         notes.extend(super::bin::of_deploy(before, service, restored));
+        let at_risk = if is_new_stack {
+            losses::lost_with_machine(after, service)
+        } else {
+            Vec::new()
+        };
         for data in SlotRef::new(service, 1)
             .data()
             .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))
@@ -44,7 +51,13 @@ pub fn of_deploy(
                 notes.extend(missing_external(&observed, &data.name));
             }
 
-            held_notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
+            if !data.mount.has_plugin() && !was_mounted(before, service, &data) {
+                // The remark about a lost machine says that too, but not where existing data is.
+                let is_told = at_risk.contains(&data.name) && !has_copy(&observed, &data.name);
+                if !is_told {
+                    held_notes.extend(held(&observed, service, &data));
+                }
+            }
             // The guard warns of replicas that lack existing data.
             if without_copy(after, &observed, service, &data) == 0 {
                 if let Some(note) = writers(&observed, service, &data) {
@@ -84,12 +97,29 @@ pub fn of_deploy(
     if after.nodes().len() != 1 {
         notes.splice(..0, shortened(held_notes));
     }
-    if !before.stacks().contains_key(stack.name.as_str()) {
-        notes.extend(crate::findings::losses::of_new_stack(after, &stack.name));
+    if is_new_stack {
+        notes.extend(losses::of_new_stack(after, &stack.name));
     }
     let mut seen = std::collections::BTreeSet::new();
     notes.retain(|note| seen.insert(note.clone()));
     notes
+}
+
+/// Returns true if the service has used this data before the deploy.
+fn was_mounted(before: &State, service: &Service, data: &Data<'_>) -> bool {
+    let Some(earlier) = before.service_by_name(&service.spec.name) else {
+        return false;
+    };
+    SlotRef::new(earlier, 1)
+        .data()
+        .any(|known| known.name == data.name)
+}
+
+fn has_copy(observed: &Observed<'_>, name: &str) -> bool {
+    observed
+        .volumes
+        .get(name)
+        .is_some_and(|volume| !volume.copies.is_empty())
 }
 
 /// Replaces many notes about tasks that stay with their data by one.

@@ -369,7 +369,7 @@ fn doctor_and_the_first_deploy_say_what_is_lost_with_a_machine() {
     );
     let first = losses::of_new_stack(&state, "s").unwrap();
     assert!(
-        first.contains("data in data, logs, and s_db stops"),
+        first.contains("data in data, logs. That stops s_db"),
         "{first}"
     );
 

@@ -26,7 +26,7 @@ pub const HTTPS_PORT: u16 = 443;
 pub fn route_ca_note() -> Message {
     message!(
         "Private names get certificates from the cluster's own CA";
-        "to trust it: {command}, then `curl --cacert ca.crt URL`, or import the file into your browser" => route_ca()
+        "save it for your browser, or for `curl --cacert ca.crt`: {command}" => route_ca()
     )
 }
 

@@ -38,7 +38,7 @@ impl Severities {
         now: Timestamp,
     ) -> Self {
         let mut found = proxies::findings(state);
-        found.extend(super::load::findings(state));
+        found.extend(super::load::findings(state, now));
         found.extend(crate::certificates::report::findings(state, now));
         for service in all {
             found.extend(services::findings(state, service, now));

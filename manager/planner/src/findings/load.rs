@@ -4,7 +4,8 @@ use super::subject;
 use api::model::Severity::{Note, Warning};
 use api::model::{
     Command, Cost, Cure, DiskUse, DiskUser, Finding, FindingKind as Kind, Node, NodeState,
-    STRAIN_MINUTES, Service, Strain, StrainKind, Subject, SubjectKind, is_folder,
+    STRAIN_MINUTES, Service, Strain, StrainKind, Subject, SubjectKind, Timestamp, UpdateState,
+    is_folder,
 };
 use api::requests::{format_latency, rounded};
 use api::state::State;
@@ -13,9 +14,11 @@ use std::collections::BTreeMap;
 
 /// Number of kills within a day from which a service has a finding.
 const KILLS_MIN: u64 = 3;
+/// Time after an update in which a route doesn't count as slow: the minute that nodes look at, and their delay in reporting it.
+const AFTER_UPDATE_MS: u64 = 90_000;
 
 /// Returns the findings about the strains that the ready nodes report.
-pub fn findings(state: &State) -> Vec<Finding> {
+pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut shared: BTreeMap<(StrainKind, &str), Vec<(&Node, &Strain)>> = BTreeMap::new();
     for node in state
@@ -38,7 +41,7 @@ pub fn findings(state: &State) -> Vec<Finding> {
     }
     for ((kind, name), reports) in shared {
         found.extend(match kind {
-            StrainKind::SlowRoute => slow_route(state, name, &reports),
+            StrainKind::SlowRoute => slow_route(state, name, &reports, now),
             _ => state
                 .service_by_name(name)
                 .filter(|service| !service.is_stopped())
@@ -48,21 +51,41 @@ pub fn findings(state: &State) -> Vec<Finding> {
     found
 }
 
-fn slow_route(state: &State, url: &str, reports: &[(&Node, &Strain)]) -> Option<Finding> {
-    let holder = state.route_holder(url);
-    let spec = &holder.filter(|service| !service.is_stopped())?.spec;
+/// Returns true while a node's last minute may include requests that have waited for an update of the service.
+fn has_just_updated(service: &Service, now: Timestamp) -> bool {
+    let Some(update) = &service.update else {
+        return false;
+    };
+    match update.state {
+        UpdateState::Updating | UpdateState::RollingBack => true,
+        UpdateState::Completed | UpdateState::RolledBack => {
+            now.since_ms(update.ended_at) < AFTER_UPDATE_MS
+        }
+        UpdateState::Paused | UpdateState::RollbackPaused => false,
+    }
+}
+
+fn slow_route(
+    state: &State,
+    url: &str,
+    reports: &[(&Node, &Strain)],
+    now: Timestamp,
+) -> Option<Finding> {
+    let service = state.route_holder(url)?;
+    if service.is_stopped() || has_just_updated(service, now) {
+        return None;
+    }
+    let spec = &service.spec;
     let (_, worst) = reports.iter().max_by_key(|(_, it)| it.amount)?;
-    let (now, usual) = (
-        format_latency(worst.amount),
-        format_latency(worst.reference),
-    );
+    let current = format_latency(worst.amount);
+    let usual = format_latency(worst.reference);
     let object = Subject::named(SubjectKind::Route, url, spec.stack.as_deref());
     let cure = Cure::new(
         "to see which requests are slow",
         api::model::Command::route_slow_logs(url),
     );
     let cause = format!(
-        "{url} is slow: service {} answers in {now}, and usually in {usual}",
+        "{url} is slow: service {} answers in {current}, and usually in {usual}",
         spec.name
     );
     Some(object.finding(Warning, Kind::SlowRoute, cause, cure))

@@ -232,7 +232,7 @@ pub fn of_workloads(progress: &Results, state: &State, now: Timestamp) -> Vec<Fi
     found.extend(volumes::findings(&data, now));
     found.extend(data_changes::findings(state, now));
     found.extend(proxies::findings(state));
-    found.extend(load::findings(state));
+    found.extend(load::findings(state, now));
     found.extend(crate::witness::finding(state));
     found.extend(dns::findings(state));
     found.extend(crate::findings::former_names::findings(state));

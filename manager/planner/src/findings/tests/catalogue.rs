@@ -988,3 +988,23 @@ fn a_service_whose_site_fails_is_not_healthy() {
     );
     assert_eq!(health("A service starts", "blog_web"), Health::Starting);
 }
+
+#[test]
+fn requests_that_have_waited_for_an_update_make_no_slow_route() {
+    let is_slow = |state, ended_at| {
+        let found = status(|it| {
+            let url = "http://blog.example.com";
+            it.strain(2, StrainKind::SlowRoute, url, [42_000_000, 117_000]);
+            it.web().update = Some(UpdateStatus {
+                state,
+                ended_at,
+                ..UpdateStatus::default()
+            });
+        });
+        found.iter().any(|it| it.kind == FindingKind::SlowRoute)
+    };
+    assert!(!is_slow(UpdateState::Updating, Timestamp(0)));
+    assert!(!is_slow(UpdateState::Completed, NOW.minus_ms(30_000)));
+    assert!(is_slow(UpdateState::Completed, EARLIER));
+    assert!(is_slow(UpdateState::Paused, Timestamp(0)));
+}

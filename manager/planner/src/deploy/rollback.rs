@@ -135,6 +135,12 @@ pub fn rollback(
     }
     plan.warn_about_routes(release);
     plan.describe_rollback(state, &stack);
+    if request.to.is_none() && !request.with_data && has_returned_to(state, release) {
+        plan.reply.add_remark(message!(
+            "stack {name} had already returned to release {} by itself", release.number;
+            "to go further back, choose a release with --to: {command}" => stack_history(&name)
+        ));
+    }
     let notes = volumes::notes::of_deploy(state, &plan.state, &stack, &data);
     plan.reply.add_remarks(notes);
     let mut plan = plan.result()?;
@@ -167,6 +173,14 @@ pub fn rollback(
     changes.extend(data_changes(&data, &plan.reply.kept_data));
     plan.reply.changes = changes;
     Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
+}
+
+/// Returns true if the stack's last release has failed, and an automatic rollback has restored `target`.
+fn has_returned_to(state: &State, target: &Release) -> bool {
+    let newest = state.releases(&target.stack).next();
+    newest
+        .and_then(|stored| stored.content.undone())
+        .is_some_and(|rollback| rollback.to == target.number)
 }
 
 /// Names each snapshot that was taken under another release than `target`, as when two volumes have different schedules.

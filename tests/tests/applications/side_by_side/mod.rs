@@ -102,6 +102,10 @@ fn no_visitor_and_no_worker_meets_a_bad_release() {
         )?;
         node.fails("V=errors c deploy s", "answered 500 after it")?;
         ensure!(tasks(node, "s_front s_app s_worker", "admitted")? == old);
+        node.prints(
+            "c stack rollback --plan s",
+            "had already returned to release 1 by itself",
+        )?;
 
         contains(
             &node.ok("V=2 c deploy s")?,

@@ -31,9 +31,13 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
                 "precious",
             )
         };
-        manager.prints(
-            "c node drain node2",
-            "s_db.1 will stop: waits for node2, which is drained",
+        contains(
+            &manager.ok("c node drain node2")?,
+            &[
+                "s_db.1 will stop: waits for node2, which is drained",
+                "clusterctl node drain --move-volumes node2",
+                "clusterctl node update --availability active node2",
+            ],
         )?;
         prune()?;
         manager.ok(

@@ -6,10 +6,10 @@ use crate::commands::wait;
 use crate::exit::{self, Interrupted};
 use crate::{output, screen};
 use anyhow::{Result, bail};
-use api::message;
 use api::model::{Availability, Message};
 use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePlace};
 use api::wire::Marked;
+use api::{message, warning};
 use std::collections::BTreeSet;
 
 /// Move a node's tasks to other nodes, and give it no new ones
@@ -51,6 +51,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             is_dry_run: true,
         };
         let plan = client.control().plan_drain(request).await?.into_inner();
+        if stops_for_volumes(&plan) {
+            screen::remark(
+                message!("a plain drain leaves the volumes on {name}"; "to move them with their tasks: {command}" => node_drain_with_volumes(&name)),
+            );
+        }
         let stops = [plan.waits, plan.stops].concat();
         return match stops.is_empty() {
             true => output::line("Other nodes can run all tasks."),
@@ -60,7 +65,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if args.move_volumes {
         move_volumes(client, &args, &id, name).await?;
     }
-    announce(client, &id).await;
+    let announced = announce(client, &id).await;
     let availability = Some(proto::Availability::from(Availability::Drain).into());
     client
         .control()
@@ -79,7 +84,20 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         bail!("the drain of node {name} continues: {reason}");
     }
     vacated?;
-    output::line(format!("Node {name} is drained."))
+    output::line(format!("Node {name} is drained."))?;
+    if stops_for_volumes(&announced) {
+        screen::remark(warning!(
+            "the tasks that need its volumes are down";
+            "to start them on other nodes: {command}" => node_drain_with_volumes(&name);
+            "or end the drain: {command}" => node_activate(&name)
+        ));
+    }
+    Ok(())
+}
+
+/// Returns true if tasks stop that could move with their volumes.
+fn stops_for_volumes(plan: &DrainPlan) -> bool {
+    plan.stops.len() > plan.immovable.len() && !plan.volumes.is_empty()
 }
 
 async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
@@ -93,14 +111,15 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
         .into_inner())
 }
 
-/// Names the tasks that a drain will stop. Prints nothing if the leader can't say: an earlier release, for example.
-pub async fn announce(client: &Client, node: &str) {
+/// Names the tasks that a drain will stop, and returns its plan. That is empty if the leader can't say, like an earlier release.
+pub async fn announce(client: &Client, node: &str) -> DrainPlan {
     let plan = plan(client, node).await.unwrap_or_default();
-    let waits = Vec::<Message>::from_wire(plan.waits, plan.waits_marks);
-    let stops = Vec::<Message>::from_wire(plan.stops, plan.stops_marks);
+    let waits = Vec::<Message>::from_wire(plan.waits.clone(), plan.waits_marks.clone());
+    let stops = Vec::<Message>::from_wire(plan.stops.clone(), plan.stops_marks.clone());
     for line in waits.into_iter().chain(stops) {
         screen::remark(line.into_warning());
     }
+    plan
 }
 
 /// Moves one group of volumes after the other. The node accepts tasks meanwhile, so that a failed move costs no service.

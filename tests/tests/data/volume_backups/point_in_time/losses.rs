@@ -143,7 +143,8 @@ fn the_log_of_a_database_that_was_killed_without_its_daemon_is_uploaded() {
         manager.ok("c service scale -d s_db=0")?;
         worker.0.start()?;
         manager.prints_soon("c doctor", "up to the stop of its database")?;
-        manager.ok("c volume restore s_db; c service scale s_db=1")?;
+        manager.prints("c volume restore s_db", "it includes any mistake")?;
+        manager.ok("c service scale s_db=1")?;
         db.has_rows("1 2")
     });
 }

@@ -69,7 +69,7 @@ pub struct Cluster<'a> {
     pub restored: BTreeMap<Store, (i64, i64)>,
     /// True if a failover may lose writes in the current step.
     pub may_fail_over: bool,
-    /// True if the current step has taken the database's disk space or files, or if the last release has run during it.
+    /// True if the current step has taken the database's disk space or files.
     pub may_crash: bool,
     /// Crashes that the database has logged so far.
     pub crashes: BTreeSet<String>,

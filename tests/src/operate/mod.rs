@@ -43,7 +43,7 @@ use cluster::Cluster;
 use step::Action;
 
 /// Commit of the last release, on which a run with an upgrade begins.
-const LAST_RELEASE: &str = "11246b67";
+const LAST_RELEASE: &str = "86c3083e";
 
 /// End of a run that has failed.
 #[derive(Debug)]
@@ -94,17 +94,12 @@ fn run_in_lab(
     cluster.postgres = postgres;
     let mut all = || {
         checks::encryption::switch(&mut cluster)?;
-        // 0.5.0 can crash PostgreSQL when it ends one of its own queries, as it does when it stops.
-        let mut runs_last_release = steps.contains(&Step::Act(Action::Upgrade));
-        cluster.may_crash = runs_last_release;
         stack::set_up(&mut cluster)?;
         for step in steps {
             *begun += 1;
             print(&format!("{begun}: {step}"));
             let start = Instant::now();
-            cluster.may_crash = runs_last_release;
             if *step == Step::Act(Action::Upgrade) {
-                runs_last_release = false;
                 programs.link(tested, "clusterd")?;
                 programs.link(tested, "clusterctl")?;
             }

@@ -6,6 +6,7 @@ mod clocks;
 mod cut_off;
 mod distance;
 mod hostile;
+mod last_release;
 mod nat;
 mod older_nodes;
 mod recovery;

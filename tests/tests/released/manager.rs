@@ -55,6 +55,14 @@ services:
     volumes: ['pages:/pages']
     x-routes: ['https://site.test -> 80']
     x-assets: /bin
+  page:
+    image: busybox:1
+    command: httpd -f -h /etc
+    stop_signal: SIGKILL
+    container_name: page
+    expose: ['80']
+    x-routes: ['http://page.test -> 80']
+x-auto-update: {schedule: '0 4 * * 0', min_age: 2d, report_only: true}
 volumes:
   schema: {}
   pages: {x-backup: {to: spare, schedule: '0 3 * * *'}, x-standby: {every: 1m}}
@@ -122,6 +130,8 @@ fn record_release() -> Result<()> {
         clusterctl volume backup kept; clusterctl volume restore kept; clusterctl volume acknowledge kept
         clusterctl stack clone --expires 365d notes trial
         clusterctl deploy -c first.yml gone; clusterctl stack rm gone
+        clusterctl stack stop trial
+        clusterctl service update -d --update-monitor 1h --env-add C=3 tools_page
         clusterctl node demote node2");
     node.run_ok(["sh", "-ec", &script])?;
     // The store must accept writes without a second manager.

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// All recorded releases, oldest first. None is ever dropped, because an upgrade may skip any number of them.
 const RELEASES: &[&str] = &[
-    "0.1.0", "8d19223", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0",
+    "0.1.0", "8d19223", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0",
 ];
 
 /// Recordings of each release `@`, from the root of the repository. The tests of other crates read all that they find.
@@ -160,6 +160,15 @@ const COMMANDS: &[&str] = &[
     "1: volume rm wiki_data",
     "1: volume ls --bin --format json",
     "1: stack history nothing",
+    "1: deploy -c /srv/stack.yml news",
+    "1: image outdated --format json nothing",
+    "1: stack stop news",
+    "1: stack ls --format json",
+    "1: service inspect news_web",
+    "1: stack start news",
+    "1: stop news_web",
+    "1: start news_web",
+    "1: stack stop nothing",
 ];
 
 /// Result of a command: its exit code, and each field of its JSON output with the types of its values.

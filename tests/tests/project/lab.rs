@@ -8,6 +8,7 @@ use cluster_tests::{
     lab::{Options, down, links, links::Cut, record, record::Record, up},
     paths, procfs,
     procfs::ProcessId,
+    shell::in_lab,
     wait_for,
 };
 
@@ -181,6 +182,18 @@ fn reboot_with_a_task(lab: &Lab) -> Result<()> {
     })?;
     ensure!(boot_id()? != before, "the boot id is the same");
     Ok(())
+}
+
+#[test]
+fn a_reboot_ends_a_paused_container() {
+    in_lab(1, |[node]| {
+        node.ok("docker run -d --name paused busybox:1 sleep 100000; docker pause paused")?;
+        let pid = node.ok("docker inspect -f '{{.State.Pid}}' paused")?;
+        let container = ProcessId::of(pid.parse()?)?;
+        node.0.reboot()?;
+        ensure!(!container.is_alive(), "the container survived");
+        Ok(())
+    });
 }
 
 #[test]

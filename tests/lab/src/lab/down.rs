@@ -151,6 +151,7 @@ fn kill_all(
         for process in &found {
             process.id.signal(libc::SIGKILL)?;
         }
+        thaw(cgroups);
         if Instant::now() >= end {
             let names = found
                 .iter()
@@ -162,6 +163,17 @@ fn kill_all(
         }
         thread::sleep(Duration::from_millis(5));
         found.iter().for_each(|p| p.id.reap());
+    }
+}
+
+/// Resumes paused containers. With cgroup v1, a frozen process doesn't end before that.
+fn thaw(cgroups: &BTreeSet<String>) {
+    for root in find::cgroup_roots() {
+        for path in cgroups {
+            let group = root.join(path.trim_start_matches('/'));
+            // Only the freezer's hierarchy has this file.
+            let _ = fs::write(group.join("freezer.state"), "THAWED");
+        }
     }
 }
 

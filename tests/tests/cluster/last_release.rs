@@ -52,7 +52,7 @@ fn scenario(programs: &Programs, nodes: [Shell<'_>; 3]) -> Result<()> {
     for upgraded in nodes {
         upgraded.0.stop()?;
         upgraded.0.start()?;
-        upgraded.prints_soon("c status --check", "3 of 3 nodes")?;
+        upgraded.prints_soon("c status", "3 of 3 nodes and 2 of 2 services are up")?;
         for node in nodes {
             node.prints(PAGE, "version 1")?;
         }
@@ -60,7 +60,7 @@ fn scenario(programs: &Programs, nodes: [Shell<'_>; 3]) -> Result<()> {
     }
     manager.prints_soon("c status --format json | jq .level", &LEVEL.to_string())?;
     manager.prints(HISTORY, &history)?;
-    manager.prints("c status --check", "release 2 of stack s has failed")?;
+    manager.prints("c status", "release 2 of stack s has failed")?;
 
     manager.ok("V=1 N=1 c deploy s")?;
     ensure!(tasks(manager)? == tasks_before, "a task was replaced");

@@ -2,11 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::web::Client;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 pub const URL: &str = "http://notes.test/";
-/// The old version still answers for a moment after a migration has ended.
-const HANDOVER: SignedDuration = SignedDuration::from_secs(2);
 
 /// The creation of a note, whose text is the visit's number, and a look at the home page.
 struct Visit {
@@ -52,8 +50,10 @@ impl Ledger {
     }
 
     /// Fails unless the site has the version and exactly the notes of a time.
-    pub fn check(&self, client: &Client, at: Timestamp) -> Result<()> {
-        client.wait_for(URL, 200)?;
+    ///
+    /// `migrated` is the newest version whose migration had run by then. Its time begins there, although visitors still get
+    /// the old version until the new one has passed its test.
+    pub fn check(&self, client: &Client, at: Timestamp, migrated: u32) -> Result<()> {
         let notes: Vec<String> =
             serde_json::from_str(&client.get(&format!("{URL}notes"))?.with_status(200)?.body)?;
         for (number, visit) in self.0.iter().enumerate() {
@@ -72,16 +72,10 @@ impl Ledger {
             .filter(|visit| visit.ended_at < at)
             .filter_map(|visit| visit.version)
             .next_back();
-        let after = self
-            .0
-            .iter()
-            .filter(|visit| visit.began_at < at + HANDOVER)
-            .filter_map(|visit| visit.version)
-            .next_back();
         let found = version(client)?;
         ensure!(
-            [before, after].contains(&Some(found)),
-            "version {found} has returned for {at}, between {before:?} and {after:?}"
+            before == Some(found) || migrated == found,
+            "version {found} has returned for {at}, when {before:?} served and {migrated} had migrated"
         );
         println!("{at}: version {found} with {} notes", notes.len());
         Ok(())

@@ -61,6 +61,17 @@ END
         .map(drop)
 }
 
+/// Returns the newest version whose migration had run at a time.
+fn migrated_version(node: Shell<'_>, at: Timestamp) -> Result<u32> {
+    let query = format!(
+        "select count(*) from django_migrations where app = 'notes' and name like '01%' and applied <= '{at}'"
+    );
+    let count = node.ok(&format!(
+        "c exec notes_db psql -U postgres -Atc \"{query}\""
+    ))?;
+    Ok(count.parse()?)
+}
+
 fn release_with_visitors(pipeline: &Pipeline<'_>, client: &Client) -> Result<Ledger> {
     let mut ledger = Ledger::default();
     thread::scope(|scope| {
@@ -180,7 +191,8 @@ fn burn_and_restore(lab: &Lab) -> Result<()> {
             "c restore --keys-file keys --passphrase-file pass --from {} --at {at}",
             bucket.location("again")
         ))?;
-        ledger.check(&client, at)?;
+        client.wait_for(ledger::URL, 200)?;
+        ledger.check(&client, at, migrated_version(node, at)?)?;
         node.0.replace_disk()?;
     }
     Ok(())

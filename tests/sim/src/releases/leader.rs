@@ -14,7 +14,7 @@ use planner::release::{self, Report, Switch, restore_point, routes};
 use planner::{admission, old_side, watch};
 use scheduler::releases::steps::Step;
 use scheduler::volumes::restores::volumes_of;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Duration of a pull, and of a backup.
 const STEP_MS: u64 = 1_500;
@@ -172,16 +172,22 @@ impl World {
         trial
     }
 
-    /// Takes a snapshot of a volume, and removes those of its series beyond the last `kept`.
+    /// Takes a snapshot of a volume, and removes those of its series beyond the last `kept`. Like the product, it spares
+    /// those of the releases that the state has.
     fn save(&mut self, volume: &str, (series, kept): (String, u32)) -> VolumeSnapshot {
         let id = format!("{:032x}", self.cluster.random.id());
         let snapshot = Snapshot {
             id: id.clone(),
             data: self.data(volume).unwrap_or_default(),
         };
+        let releases = self.cluster.state.records::<Release>();
+        let points = releases.flat_map(|release| release.content.restore_point());
+        let spared: BTreeSet<&str> = points.map(|point| point.snapshot.as_str()).collect();
         let all = self.snapshots.entry((volume.into(), series)).or_default();
         all.insert(0, snapshot);
-        all.truncate(kept as usize);
+        let mut older = all.split_off(all.len().min(kept as usize));
+        older.retain(|snapshot| spared.contains(snapshot.id.as_str()));
+        all.append(&mut older);
         VolumeSnapshot {
             id,
             at: self.now().0,

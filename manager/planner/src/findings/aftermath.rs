@@ -3,7 +3,7 @@
 use crate::lookup;
 use api::model::{
     AnswerKind, AutomaticRollback, Cure, FailureCause, Message, Release, ReleaseResult,
-    RollbackStep, SiteCheck, StayingService,
+    RollbackStep, SiteCheck, StayingService, TaskState,
 };
 use api::state::State;
 use api::text::few;
@@ -96,10 +96,28 @@ pub fn data_rollback(state: &State, release: &Release) -> Option<u32> {
         .rollback
         .as_ref()
         .filter(|_| !release.is_returning())?;
-    let is_down =
-        !rollback.problem.is_empty() || release.watch.checks.iter().any(SiteCheck::has_regressed);
+    // Older data cures no other problem, such as a node that is down.
+    let may_be_unreadable = rollback.step == RollbackStep::Refused
+        || (!rollback.problem.is_empty() && has_failed_program(state, release));
+    let is_down = may_be_unreadable || release.watch.checks.iter().any(SiteCheck::has_regressed);
     let is_needed = (is_down || !rollback.stays.is_empty()) && !rollback.keeps_site();
     (is_needed && has_restore_point(state, release, rollback.to)).then_some(rollback.to)
+}
+
+/// Returns true if a program of the version to which the stack has returned has ended by itself since.
+fn has_failed_program(state: &State, release: &Release) -> bool {
+    let returned_at = release.watch.switched_at.unwrap_or_default();
+    let mut services = state.services_of_stack(&release.stack);
+    services.any(|service| {
+        let mut tasks = state.tasks_of_service(service.id);
+        !service.spec.job
+            && tasks.any(|task| {
+                matches!(task.status.state, TaskState::Failed | TaskState::Complete)
+                    && !task.status.is_outage()
+                    && state.is_current(service, task)
+                    && task.meta.updated_at >= returned_at
+            })
+    })
 }
 
 /// Returns the fix that [`data_rollback`] calls for.
@@ -295,4 +313,57 @@ fn of_check(check: &SiteCheck) -> Option<Message> {
         _ => warning!("{title} {after}{redirect}"),
     };
     Some(warning.and(check.usual_fix()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{apply, deploy, running, two_nodes, web_stack};
+    use api::model::{ReleaseData, ReleasePhase, TaskId, TaskStatus};
+    use api::state::Op;
+
+    #[test]
+    fn older_data_is_advised_only_if_the_earlier_version_has_failed() {
+        let mut state = two_nodes();
+        deploy(&mut state, &web_stack("shop", "", ""), "");
+        let web = state.service_by_name("shop_web").unwrap().id;
+        running(&mut state, 1, web.0, 1, 1);
+
+        let good = Release {
+            stack: "shop".into(),
+            number: 1,
+            phase: ReleasePhase::Watching,
+            result: ReleaseResult::Succeeded,
+            ..Release::default()
+        };
+        let failed = Release {
+            number: 2,
+            result: ReleaseResult::Failed,
+            data: vec![ReleaseData {
+                volume: "shop_db".into(),
+                snapshot: "1a".into(),
+                ..ReleaseData::default()
+            }],
+            rollback: Some(AutomaticRollback {
+                to: 1,
+                step: RollbackStep::Done,
+                problem: message!("shop_db.1: its node node2 is down"),
+                ..AutomaticRollback::default()
+            }),
+            ..good.clone()
+        };
+        for release in [good, failed.clone()] {
+            let op = state.put_record(&release.record_name(), release);
+            apply(&mut state, vec![op]);
+        }
+        assert_eq!(data_rollback(&state, &failed), None);
+
+        let status = TaskStatus {
+            state: TaskState::Failed,
+            ..TaskStatus::default()
+        };
+        let id = TaskId(1);
+        apply(&mut state, vec![Op::SetTaskStatus { id, status }]);
+        assert_eq!(data_rollback(&state, &failed), Some(1));
+    }
 }

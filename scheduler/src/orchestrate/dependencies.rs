@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | the service's first | each dependency to start, become healthy or complete |
 //! | the first after a stop | each dependency to run now |
-//! | the first of an update | jobs, and the replacement of all replicas of dependencies that changed with it or later, also behind unchanged ones |
+//! | the first of an update | jobs, and the replacement of all replicas of dependencies that changed with it or later, or that an earlier update has stopped, also behind unchanged ones |
 //! | the first of a rollback | the same, except jobs |
 //! | the successor of one whose machine restarted | each dependency to run now, for a limited time |
 //! | the successor of one whose node is lost | dependencies that are starting, for a limited time |
@@ -86,15 +86,17 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         }
         let is_updating =
             other.paused().is_none() && other.update.iter().any(|it| !it.state.has_ended());
-        // A deploy resumes a paused update without a new revision. One that still lacks a node delays nothing.
-        let is_resumed_with_it = is_updating
-            && update_start(other) == update_start(service)
+        // An update that still lacks a node delays nothing.
+        let is_progressing = is_updating
             && !state
                 .tasks_of_service(other.id)
                 .any(|task| has_no_node(task));
+        // A deploy resumes a paused update without a new revision.
+        let is_resumed_with_it = update_start(other) == update_start(service);
         let is_awaited = match on.condition {
             DependencyCondition::Completed => !is_rollback && !is_kept,
-            _ if is_resumed_with_it => true,
+            _ if is_progressing && is_resumed_with_it => true,
+            _ if is_progressing && !is_kept && !runs_now(state, on) => true,
             _ => other.template_revision >= service.template_revision && (is_updating || !is_kept),
         };
         // A new client could otherwise connect to a replica that still has the earlier version.

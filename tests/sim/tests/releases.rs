@@ -5,7 +5,7 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault, or that have a kind which the first ones lack.
-const RARE: [u64; 15] = [
+const RARE: [u64; 18] = [
     42,
     44,
     55,
@@ -21,6 +21,9 @@ const RARE: [u64; 15] = [
     1_798_854_741,
     1_798_939_209,
     1_798_939_252,
+    1_799_124_110,
+    1_799_124_407,
+    1_799_125_073,
 ];
 
 #[test]

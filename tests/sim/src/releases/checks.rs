@@ -5,7 +5,7 @@ use super::history::Flaw;
 use super::order::Goal;
 use super::world::{AllData, World};
 use crate::edits::{Checked, fault};
-use api::model::{Finding, ReleaseResult, RollbackStep, ServiceSpec, Severity};
+use api::model::{AutomaticRollback, Finding, ReleaseResult, RollbackStep, ServiceSpec, Severity};
 use planner::findings::releases::findings as release_findings;
 use planner::findings::services::findings as service_findings;
 use std::collections::BTreeSet;
@@ -172,6 +172,12 @@ pub fn check_disrupted(
         "a good release succeeds",
         text.clone(),
     )?;
+    // A worker that crashes after a migration returns alone, and the new site stays.
+    let rollback = world.newest().and_then(|release| release.returned());
+    if rollback.is_some_and(AutomaticRollback::keeps_site) {
+        let serves = after.serving == [file.app].into();
+        return ensure(serves, "the site of a partial rollback serves", text);
+    }
     let could_serve = !serving.is_empty()
         && serving
             .iter()

@@ -136,6 +136,7 @@ impl World {
 
     /// Ends all containers on the node that has the oldest container of the application.
     pub fn reboot(&mut self) {
+        self.has_rebooted = true;
         let node = self.oldest_application().and_then(|id| self.node_of(id));
         let tasks = self.cluster.state.tasks();
         for (id, own) in &mut self.containers {

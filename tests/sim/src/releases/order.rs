@@ -55,6 +55,10 @@ impl World {
         if version != wanted || last == Some(wanted) || (is_rollback && overtakes_return) {
             return Ok(());
         }
+        // An update doesn't wait for a dependency that fails meanwhile.
+        if self.has_rebooted {
+            return Ok(());
+        }
         for member in file.needs(service) {
             let mut ready = self.containers.values().filter(|own| own.listens());
             if !ready.any(|own| own.service == member && own.version == file.version_of(member)) {

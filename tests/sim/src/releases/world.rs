@@ -62,6 +62,8 @@ pub struct World {
     pub ended: Option<(ReleaseResult, Timestamp)>,
     /// Volumes that the present release has restored.
     pub restored: BTreeSet<String>,
+    /// A node has restarted during the present release.
+    pub has_rebooted: bool,
     pub traffic: TrafficLog,
     pub counts: Counts,
     pub story: Vec<String>,
@@ -96,6 +98,7 @@ impl World {
             phases: BTreeMap::new(),
             ended: None,
             restored: BTreeSet::new(),
+            has_rebooted: false,
             traffic: TrafficLog::default(),
             counts: Counts::default(),
             story: Vec::new(),
@@ -176,6 +179,7 @@ impl World {
         (self.began_at, self.ended) = (self.now(), None);
         self.phases.clear();
         self.restored.clear();
+        self.has_rebooted = false;
         self.commit(ops)?;
         let (mut jobs, mut elected_at, mut result) = (Jobs::default(), None, String::new());
         // The revision of the scheduler's last pass, and the time of its next one.

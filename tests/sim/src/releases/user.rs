@@ -281,9 +281,8 @@ impl User {
             .filter(|own| own.result == ReleaseResult::Failed);
         let number = reply.release.or(again.map(|own| own.number));
         if overtakes || matches!(ending, Ending::Disrupted) {
-            let must_succeed = overtakes && !self.may_be_blamed();
             let served = self.accept_overtaken().unwrap_or_else(|| before.serving());
-            check_disrupted(&self.world, &served, &after, must_succeed)?;
+            check_disrupted(&self.world, &served, &after, overtakes)?;
             self.is_clean = is_success;
         } else if number.is_some() {
             check_result(&mut self.world, before, &after, with_data)?;
@@ -326,12 +325,6 @@ impl User {
             self.worked.push(Worked::new(number, file));
         }
         Ok(())
-    }
-
-    /// Returns true if the overtaken version begins to fail behind a web server, where no probe can tell it from the next one.
-    fn may_be_blamed(&self) -> bool {
-        self.overtaken
-            .is_some_and(|(_, file)| file.shape.has_front && file.flaw == Some(Flaw::LateErrors))
     }
 
     /// Records an overtaken release that has succeeded, or was promoted, while the next one was preparing. Returns its version.

@@ -94,6 +94,8 @@ pub struct ServiceObservation {
     pub is_deferred: bool,
     /// The stack builds its image, so it is the first suspect.
     pub is_built: bool,
+    /// It is a web server whose pages may still come from an earlier version of the application behind it.
+    pub leads_to_earlier_version: bool,
     /// Its tasks may crash until their deadline: they replace no earlier version, or `failure_action` is `continue`.
     pub may_restart: bool,
     /// Number of slots that may fail, by `max_failure_ratio`.

@@ -18,8 +18,9 @@
 //!    restart within the 60 s. While a changed database is starting, the other services' clocks stand, and a task that starts
 //!    meanwhile may crash. The database's own clock never stands; see `database.rs`. `monitor`, 5 s by default, begins when all
 //!    tasks are ready, the pages have passed, and candidates have been promoted. After an excused crash, it also waits for the
-//!    end of the database's start. No further replica is replaced while a page is wrong. An automatic update has to pass `monitor`
-//!    twice: before it lets visitors and workers in, and after that.
+//!    end of the database's start. No further replica is replaced while a page is wrong. A web server's wrong answer doesn't count
+//!    while it may come from an earlier replica of the application behind it. An automatic update has to pass `monitor` twice: before
+//!    it lets visitors and workers in, and after that.
 //! 3. **Failure.** A job fails, a deadline passes, or one of these happens before the end of `monitor`:
 //!    - A changed task crashes or becomes unhealthy. Exit code 0 is no crash, unless the service has a route or a published port,
 //!      or listened before.

@@ -7,6 +7,7 @@ use super::{
     Baseline, Change, Evidence, Extent, Failure, Observations, Role, ServiceObservation, database,
 };
 use crate::orchestrate::{dependencies::awaited, update_policy};
+use crate::traffic::leads_to_earlier_version;
 use api::model::{
     FailureAction, LEVEL_0_7, Release, ReleaseGroup, ReleaseResult, Service, ServiceSpec,
     Timestamp, UpdateState, UpdateStatus, UpdateWatch,
@@ -186,6 +187,7 @@ impl<'a> ReleaseUnit<'a> {
         }
         observed.is_changed = is_changed;
         observed.is_built = is_built;
+        observed.leads_to_earlier_version = leads_to_earlier_version(self.state, service);
         // A second failure changes nothing about a rollback, so it gets all the time to succeed.
         observed.may_restart |= is_rolled_back;
         if is_added && !spec.job {

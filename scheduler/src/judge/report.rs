@@ -129,11 +129,12 @@ impl Evidence {
             || (!is_wrong && servers::have_started(&self.baseline, &self.observations, report));
         let has_erred = earlier.erring_since.is_some()
             || site::is_error(&self.baseline, &self.observations, report, &page);
+        let counts = is_wrong && !site::may_be_of_earlier_version(&self.observations, &page);
         // All count from the answer, so that one probe which waits behind a slow request fails nothing.
         let now = report.answered_at;
         page.passed_at = since(has_passed, passed_at, now);
-        page.wrong_since = since(is_wrong, earlier.wrong_since, now);
-        page.erring_since = since(is_wrong && has_erred, earlier.erring_since, now);
+        page.wrong_since = since(counts, earlier.wrong_since, now);
+        page.erring_since = since(counts && has_erred, earlier.erring_since, now);
         page
     }
 }

@@ -155,6 +155,14 @@ pub(super) fn is_wrong(
     is_touched && !page.url.is_empty() && page.answer.kind == AnswerKind::Closed
 }
 
+/// Returns true if a page's answer may come from an earlier version, so that a wrong one says nothing about the update.
+pub(super) fn may_be_of_earlier_version(observations: &Observations, page: &PageReport) -> bool {
+    observations
+        .service(&page.service)
+        .is_some_and(|service| service.leads_to_earlier_version)
+        && page.answer.is_response()
+}
+
 /// Returns true if a program gives a page's wrong answer although it listens, so that a slow start doesn't explain it.
 pub(super) fn is_error(
     baseline: &Baseline,
@@ -174,6 +182,7 @@ fn problems(baseline: &Baseline, observations: &Observations, report: &SiteRepor
         .pages
         .iter()
         .filter(|page| is_wrong(baseline, observations, page))
+        .filter(|page| !may_be_of_earlier_version(observations, page))
         .map(|page| of_page(baseline, observations, report, page));
     let ports = listeners(baseline, observations)
         .filter(|service| is_deaf(service, report))

@@ -2,7 +2,7 @@
 //!
 //! These are the pages of its own routes. An application without routes has those of the web server in front of it.
 
-use super::running_release;
+use super::{Stage, running_release, stage};
 use api::model::{LEVEL_0_7, Release, ReleaseResult, RollbackStep, Route, Service};
 use api::state::State;
 
@@ -24,7 +24,8 @@ pub fn awaited_pages<'a>(state: &'a State, service: &'a Service) -> Vec<Page<'a>
     let mut routed = vec![service];
     if service.spec.routes.is_empty() {
         let stack = state.services_of_stack(&release.stack).map(AsRef::as_ref);
-        routed.extend(stack.filter(|front| back_end(release, front) == Some(&service.spec.name)));
+        let fronts = stack.filter(|front| back_end(release, front) == Some(&service.spec.name));
+        routed.extend(fronts.filter(|front| !leads_to_earlier_version(state, front)));
     }
 
     let mut pages = Vec::new();
@@ -39,8 +40,7 @@ pub fn awaited_pages<'a>(state: &'a State, service: &'a Service) -> Vec<Page<'a>
 /// Returns true while the requests for a web server wait, because the application behind it has no task that has passed.
 #[must_use]
 pub fn awaits_back_end(state: &State, front: &Service) -> bool {
-    let name = running_release(state, front).and_then(|release| back_end(release, front));
-    let Some(back_end) = name.and_then(|name| state.service_by_name(name)) else {
+    let Some(back_end) = present_back_end(state, front) else {
         return false;
     };
     let mut tasks = state.tasks_of_service(back_end.id);
@@ -49,6 +49,27 @@ pub fn awaits_back_end(state: &State, front: &Service) -> bool {
         && awaited_pages(state, back_end)
             .iter()
             .any(|page| page.service.id == front.id)
+}
+
+/// Returns true while the pages of a web server may come from an earlier version of the application behind it.
+///
+/// A migration may have broken that version, and only its replacement repairs the pages.
+pub(crate) fn leads_to_earlier_version(state: &State, front: &Service) -> bool {
+    let Some(back_end) = present_back_end(state, front) else {
+        return false;
+    };
+    // The probes of a trial go to the web server's candidates, which reach only other candidates.
+    if stage(state, front) == Some(Stage::Trial) {
+        return false;
+    }
+    state.tasks_of_service(back_end.id).any(|task| {
+        state.is_ready(task) && !task.traffic.is_aside() && !state.is_current(back_end, task)
+    })
+}
+
+fn present_back_end<'a>(state: &'a State, front: &Service) -> Option<&'a Service> {
+    let name = back_end(running_release(state, front)?, front)?;
+    state.service_by_name(name).map(AsRef::as_ref)
 }
 
 /// Returns the release that replaces a service's tasks, by its switch or by its automatic rollback.

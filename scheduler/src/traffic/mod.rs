@@ -17,6 +17,7 @@ mod changes;
 mod held;
 
 pub(crate) use changes::changes;
+pub(crate) use held::leads_to_earlier_version;
 pub use held::{Page, awaited_pages, awaits_back_end, has_worked};
 
 use api::model::{Release, ReleaseGroup, ReleaseResult, Service, Task, Timestamp, Traffic};

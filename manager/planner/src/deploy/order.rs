@@ -240,11 +240,24 @@ fn next_front<'a>(stack: &Stack<'a>, choice: &Choice) -> Option<(&'a str, &'a st
     stack.services().find_map(|service| {
         let spec = &service.spec;
         let mut needed = spec.depends_on.iter().map(|on| on.service.as_str());
-        let back_end = needed.find(|name| members.contains(name))?;
-        let may_join = !choice.replacements.contains_key(&spec.name)
-            && eligibility::obstacle(stack, service).is_none();
-        may_join.then_some((spec.name.as_str(), back_end))
+        let back_end = match choice.replacements.get(&spec.name) {
+            None if eligibility::obstacle(stack, service).is_none() => {
+                needed.find(|name| members.contains(name))
+            }
+            // Its candidates belong to an unfinished release, which may promote them before this one has switched.
+            Some(Replacement::Beside) if !stack.has_new_template(&spec.name) => {
+                needed.find(|name| members.contains(name) && gets_own_tasks(stack, choice, name))
+            }
+            _ => None,
+        };
+        Some((spec.name.as_str(), back_end?))
     })
+}
+
+/// Returns true if a member gets tasks that no earlier release has started.
+fn gets_own_tasks(stack: &Stack<'_>, choice: &Choice, member: &str) -> bool {
+    let how = choice.replacements.get(member);
+    stack.has_new_template(member) || matches!(how, Some(Replacement::BesideAsFront(_)))
 }
 
 fn obstacle_of_release(stack: &Stack<'_>, has_worked: bool) -> Option<Obstacle> {

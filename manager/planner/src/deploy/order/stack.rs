@@ -80,6 +80,12 @@ impl<'a> Stack<'a> {
             || self.is_replaced(service)
     }
 
+    /// Returns true if the deploy itself changes the configuration of a service's tasks.
+    pub fn has_new_template(&self, name: &str) -> bool {
+        let template = |state: &'a State| Some(&state.service_by_name(name)?.spec.template);
+        template(self.before) != template(self.after)
+    }
+
     /// Returns true if a service's task listens on a TCP port that other containers reach. `None` if it was not measured.
     pub fn listens(&self, name: &str) -> Option<bool> {
         let mut all = self.measured.ports.iter();

@@ -114,7 +114,7 @@ pub fn baseline_probes<'a>(
         patient: &[],
     };
     // The earlier tasks serve while an update waits for an image or a node, and during a trial.
-    for spec in service.specs() {
+    for spec in service.specs().chain(released_specs(state, service)) {
         let serving = ready_tasks(state, service, spec).filter(|task| !task.traffic.is_aside());
         if let Some(oldest) = serving.min_by_key(|task| task.meta.created_at) {
             let mut probes = probes_of_task(state, spec, oldest, &scope);
@@ -127,6 +127,17 @@ pub fn baseline_probes<'a>(
         }
     }
     Vec::new()
+}
+
+/// Returns the configurations of a service in its stack's releases. A service itself forgets one that was replaced during its watch.
+fn released_specs<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a ServiceSpec> {
+    let stack = service.spec.stack.iter();
+    stack
+        .flat_map(|stack| state.applied_releases(stack))
+        .filter_map(|release| release.service(&service.spec.name))
 }
 
 fn is_built(state: &State, spec: &ServiceSpec) -> bool {

@@ -228,6 +228,17 @@ impl Release {
         self.returned().filter(|rollback| !rollback.keeps_site())
     }
 
+    /// Returns true if the rollback has ended, no service has stayed for its data, and the earlier version works.
+    #[must_use]
+    pub fn has_returned_well(&self) -> bool {
+        let is_done = self.returned().is_some_and(|rollback| {
+            rollback.step == RollbackStep::Done
+                && rollback.stays.is_empty()
+                && rollback.problem.is_empty()
+        });
+        is_done && !self.watch.checks.iter().any(SiteCheck::has_regressed)
+    }
+
     /// Returns true while the leader works on the rollback, provided that no later release has taken its place.
     #[must_use]
     pub fn is_returning(&self) -> bool {

@@ -3,8 +3,7 @@
 use crate::site::{self, Measurement};
 use api::model::{
     FailureAction, LEVEL_0_6, LEVEL_0_7, Message, PageReport, Release, ReleaseResult, ReleaseWatch,
-    RollbackStep, Service, ServicePorts, ServiceSpec, SiteAnswer, SiteCheck, StackSpec, Timestamp,
-    UpdateWatch,
+    Service, ServicePorts, ServiceSpec, SiteAnswer, SiteCheck, StackSpec, Timestamp, UpdateWatch,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -57,17 +56,14 @@ pub(super) fn add_site(
     release.watch.awaits_site = true;
 }
 
-/// Returns true if some of a release runs that has neither passed nor been rolled back, or if the earlier version no longer starts.
+/// Returns true if some of a release runs that has neither passed nor been rolled back, or if the earlier version no longer works.
 ///
 /// Its wrong answers must not excuse the next release. That one would succeed with a broken site, and later rollbacks would
 /// return to it.
 fn runs_unproven(state: &State, release: &Release) -> bool {
-    let is_rolled_back = release.returned().is_some_and(|rollback| {
-        rollback.step == RollbackStep::Done
-            && rollback.stays.is_empty()
-            && rollback.problem.is_empty()
-    });
-    release.result != ReleaseResult::Succeeded && !is_rolled_back && !state.is_mended(release)
+    release.result != ReleaseResult::Succeeded
+        && !release.has_returned_well()
+        && !state.is_mended(release)
 }
 
 /// Gives each page that doesn't work now its `answer` in `earlier`, if that one worked.

@@ -220,21 +220,27 @@ impl State {
                 || other.result == ReleaseResult::Succeeded
                 || other.is_failed_rollback_of_code()
         });
-        first_stable(earlier.filter(|other| {
-            other.number < release.number && other.result == ReleaseResult::Succeeded
-        }))
+        first_stable(
+            earlier.filter(|other| other.number < release.number && self.has_passed(other)),
+        )
+    }
+
+    /// Returns true if a release has succeeded, or if the next one has cut its watch short, and a return to it has made up for that.
+    fn has_passed(&self, release: &Release) -> bool {
+        if release.result != ReleaseResult::Replaced {
+            return release.result == ReleaseResult::Succeeded;
+        }
+        self.applied_releases(&release.stack).any(|later| {
+            later.has_returned_well()
+                && later
+                    .returned()
+                    .is_some_and(|back| back.to == release.number)
+        })
     }
 
     /// Returns true if `next` has ended the watch of a promoted release, whose tasks or pages have failed since.
     fn has_failed_unwatched(&self, promoted: &Release, next: &Release) -> bool {
-        // An earlier rollback to it has made up for its watch.
-        let was_watched = self.applied_releases(&next.stack).any(|between| {
-            between.number < next.number
-                && between
-                    .returned()
-                    .is_some_and(|rollback| rollback.to == promoted.number)
-        });
-        if promoted.result != ReleaseResult::Replaced || was_watched {
+        if promoted.result != ReleaseResult::Replaced || self.has_passed(promoted) {
             return false;
         }
         let mut groups = next.watch.group.iter();
@@ -246,6 +252,8 @@ impl State {
             .filter_map(|name| self.service_by_name(name))
             .flat_map(|service| self.tasks_of_service(service.id))
             .filter(|task| task.status.state == TaskState::Failed && !task.status.interrupted)
+            // An earlier release may have had the same configuration.
+            .filter(|task| Some(task.meta.created_at) >= promoted.watch.switched_at)
             .any(|task| {
                 self.template(task)
                     .is_some_and(|template| promoted.has(&task.service_name, template))
@@ -257,16 +265,18 @@ impl State {
     #[must_use]
     pub fn served_before(&self, release: &Release) -> Option<&Release> {
         self.served_despite_failure(release).or_else(|| {
-            self.applied_releases(&release.stack).find(|other| {
-                other.number < release.number && other.result == ReleaseResult::Succeeded
-            })
+            self.applied_releases(&release.stack)
+                .find(|other| other.number < release.number && self.has_passed(other))
         })
     }
 
     fn served_despite_failure(&self, release: &Release) -> Option<&Release> {
-        let number = release.watch.served_before?;
-        self.applied_releases(&release.stack)
-            .find(|other| other.number == number)
+        self.applied_release(&release.stack, release.watch.served_before?)
+    }
+
+    fn applied_release(&self, stack: &str, number: u32) -> Option<&Release> {
+        self.applied_releases(stack)
+            .find(|release| release.number == number)
     }
 
     /// Returns a release with the services that it has left running. Workers that were rolled back alone have their earlier version.
@@ -383,10 +393,12 @@ impl State {
         {
             return Some(current);
         }
-        if current.restores.is_none()
-            && let Some(served) = self.served_despite_failure(current)
+        if let Some(left) = self.left_deploy(current)
+            && let Some(served) = self.served_despite_failure(left)
         {
-            return Some(served);
+            // An automatic rollback passes over a promoted release that has failed since.
+            let number = left.returned().map_or(served.number, |back| back.to);
+            return self.applied_release(stack, number);
         }
         // Like any automatic rollback, the one after an automatic update doesn't make the user's go further back.
         let restored = current.restores.filter(|_| !current.is_automatic);
@@ -395,9 +407,20 @@ impl State {
             if before == Some(release.number) {
                 before = release.restores.or(before);
             }
-            release.result == ReleaseResult::Succeeded
-                && before.is_none_or(|before| release.number < before)
+            self.has_passed(release) && before.is_none_or(|before| release.number < before)
         }))
+    }
+
+    /// Returns the deploy that a user's rollback leaves. `None` after a rollback that has failed, or that no user has asked for.
+    fn left_deploy<'a>(&'a self, newest: &'a Release) -> Option<&'a Release> {
+        let mut left = newest;
+        while let Some(restored) = left.restores {
+            if left.is_automatic || left.result == ReleaseResult::Failed {
+                return None;
+            }
+            left = self.applied_release(&newest.stack, restored)?;
+        }
+        Some(left)
     }
 
     /// Returns true if a service has the configuration of a release that has not worked, and an earlier one has.

@@ -333,6 +333,7 @@ impl User {
         let mut releases = self.world.cluster.state.applied_releases(STACK);
         let has_served = |own: &Release| {
             (own.number == number && own.result == ReleaseResult::Succeeded)
+                || (own.watch.served_before == Some(number) && own.returned().is_none())
                 || own.returned().is_some_and(|rollback| rollback.to == number)
         };
         if !releases.any(has_served) {

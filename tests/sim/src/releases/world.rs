@@ -227,7 +227,10 @@ impl World {
             self.observe(&mut result);
             self.run_nodes()?;
             self.check_writers()?;
-            if let Some((_, at)) = self.ended {
+            // A release that has lacked a node may fail for good later, and only then return.
+            if self.newest().is_some_and(Release::is_returning) {
+                end = self.began_at.plus_ms(RELEASE_MS_MAX);
+            } else if let Some((_, at)) = self.ended {
                 end = at.plus_ms(AFTERMATH_MS);
             }
             let is_busy = self.cluster.state.revision() != revision;

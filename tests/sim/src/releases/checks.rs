@@ -172,6 +172,10 @@ pub fn check_disrupted(
         "a good release succeeds",
         text.clone(),
     )?;
+    if world.goal.is_rollback && !world.is_readable(&file) {
+        // The user has asked to leave the only version that can read the data.
+        return Ok(());
+    }
     // A worker that crashes after a migration returns alone, and the new site stays.
     let rollback = world.newest().and_then(|release| release.returned());
     if rollback.is_some_and(AutomaticRollback::keeps_site) {

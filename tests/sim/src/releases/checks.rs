@@ -211,17 +211,19 @@ fn check_rollback(world: &mut World) -> Checked {
     if !back.problem.is_empty() {
         return Ok(());
     }
-    let target = world
-        .cluster
-        .state
+    let state = &world.cluster.state;
+    let target = state
         .applied_releases(STACK)
-        .find(|release| release.number == back.to);
+        .find(|release| release.number == back.to)
+        .map(|release| state.as_served(release));
     for container in world
         .containers
         .values()
         .filter(|container| !back.leaves_out(&container.service))
     {
-        let spec = target.and_then(|release| release.service(&container.service));
+        let spec = target
+            .as_ref()
+            .and_then(|release| release.service(&container.service));
         let is_back = spec
             .is_some_and(|spec| version_in(&spec.template.container.image) == container.version);
         ensure(

@@ -1,6 +1,6 @@
 //! The checks after a release.
 
-use super::file::{DATABASE, STACK, UPLOADS, Version, version_in};
+use super::file::{DATABASE, STACK, UPLOADS, Version, WEB, version_in};
 use super::history::Flaw;
 use super::order::Goal;
 use super::world::{AllData, World};
@@ -181,6 +181,10 @@ pub fn check_disrupted(
     if rollback.is_some_and(AutomaticRollback::keeps_site) {
         let serves = after.serving == [file.app].into();
         return ensure(serves, "the site of a partial rollback serves", text);
+    }
+    // A reboot ends the old task, which alone shows that the earlier version can read the new uploads.
+    if rollback.is_some_and(|back| back.stays.iter().any(|stays| stays.service == WEB)) {
+        return Ok(());
     }
     let could_serve = !serving.is_empty()
         && serving

@@ -5,7 +5,7 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault, or that have a kind which the first ones lack.
-const RARE: [u64; 18] = [
+const RARE: [u64; 30] = [
     42,
     44,
     55,
@@ -24,6 +24,18 @@ const RARE: [u64; 18] = [
     1_799_124_110,
     1_799_124_407,
     1_799_125_073,
+    1_799_124_698,
+    1_799_125_326,
+    1_799_126_168,
+    1_799_126_489,
+    1_799_127_407,
+    1_799_127_896,
+    1_799_129_456,
+    1_799_129_780,
+    1_799_131_504,
+    1_799_134_964,
+    1_799_137_508,
+    1_799_139_203,
 ];
 
 #[test]

@@ -112,6 +112,10 @@ async fn a_node_has_a_secret_only_while_it_has_a_task_that_uses_it() {
     user.until("it is forgotten", |agent| agent.tasks.is_empty())
         .await;
     assert_eq!(known(&user), [""; 0]);
-    control.remove_blob(remove).await.unwrap();
+    // The leader removes the service one step after its task.
+    eventually("the secret is removed", || async {
+        boss.control().remove_blob(remove.clone()).await.ok()
+    })
+    .await;
     boss.kill().await;
 }

@@ -85,6 +85,8 @@ async fn acknowledged_writes_survive_the_loss_of_all_unsynced_data() {
         let handle = Handle::open(settings, Net::default().clients(1))
             .await
             .unwrap();
+        // The vote needs a sync, which can outlast a read's time limit on a busy disk.
+        until("the manager leads", || handle.leadership().borrow().own).await;
         handle.linearizable().await.unwrap();
         handle.read(|state| {
             for (n, (_, name)) in acknowledged[..=end].iter().enumerate() {

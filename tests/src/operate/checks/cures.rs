@@ -121,9 +121,14 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
 }
 
 fn cure_in(text: &str) -> Option<&str> {
+    // Each of the operator's releases can use the data of each other one, so this condition never holds.
+    let is_needless = |line: &str| {
+        line.starts_with("stack rollback --data ") && text.contains("can't use that data")
+    };
     let quoted = text.split('`').skip(1).step_by(2);
     quoted
         .filter_map(|command| command.strip_prefix("clusterctl "))
+        .filter(|line| !is_needless(line))
         .find(|line| FOLLOWED.iter().any(|start| line.starts_with(start)))
 }
 
@@ -137,5 +142,13 @@ mod tests {
             "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm a`";
         assert_eq!(cure_in(text), Some("volume rm a"));
         assert_eq!(cure_in("see `clusterctl volume promote --help`"), None);
+    }
+
+    #[test]
+    fn a_rollback_with_data_is_followed_only_without_a_condition() {
+        let cure = "return to the restore point: `clusterctl stack rollback --data --to 2 shop`";
+        assert_eq!(cure_in(cure), Some("stack rollback --data --to 2 shop"));
+        let conditional = format!("if release 2 can't use that data, {cure}");
+        assert_eq!(cure_in(&conditional), None);
     }
 }

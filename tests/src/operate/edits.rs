@@ -190,6 +190,7 @@ fn rename_volume(cluster: &mut Cluster<'_>) -> Result<()> {
     // The other volume has these writes.
     let meanwhile = began_ms..=now_ms();
     (cluster.clients.record(&name).acknowledged).retain(|_, at_ms| !meanwhile.contains(at_ms));
+    (cluster.clients.record(&name).ledger).retain(|own| !meanwhile.contains(&own.confirmed_ms));
     cluster.insist(&format!("volume rm {renamed}")).map(drop)
 }
 

@@ -147,6 +147,8 @@ impl Cluster {
             self.now = self.now.plus_ms(10);
             while let Some(ops) = crate::stacks::prepare(&self.state, &mut self.random, self.now) {
                 self.commit(ops)?;
+                // A step that keeps failing is given up only after some time.
+                self.now = self.now.plus_ms(10);
             }
             let decision = scheduler::schedule(&self.state, self.now, &mut || self.random.id());
             let mut is_busy = false;

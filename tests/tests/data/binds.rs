@@ -53,10 +53,7 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
         const READ: &str = "c exec s_db cat /data/rows";
         manager.ok("mkdir data; echo seed >data/rows; c node update --availability pause node3")?;
         let said = manager.deploy("services: {db: {<<: *idle, volumes: ['./data:/data'], deploy: {placement: {constraints: [node.role==worker]}}}}")?;
-        contains(
-            &said,
-            &["./data is data", "the node that has folder /srv/data"],
-        )?;
+        contains(&said, &["./data is data", "so is its data in /srv/data"])?;
         manager.ok(
             "c exec s_db sh -c 'echo row >>/data/rows'; c node update --availability active node3",
         )?;

@@ -55,7 +55,7 @@ fn status_names_the_constraints_with_a_former_host_name() {
 fn a_data_folder_is_named_listed_backed_up_as_advised_and_put_back() {
     on_own_disks(1, |[node]| {
         let said = node.deploy("services: {db: {<<: *idle, volumes: ['./data:/data']}}")?;
-        contains(&said, &["so is its data in /srv/data, and s_db stops"])?;
+        contains(&said, &["so is its data in /srv/data. That stops s_db"])?;
         node.ok("c exec s_db sh -c 'echo first >/data/rows'")?;
         node.prints_soon("c volume ls | grep folder", "/srv/data")?;
         ensure!(node.ok("c volume ls -q")?.is_empty());

@@ -13,19 +13,27 @@ pub struct Page<'a> {
     pub route: &'a Route,
 }
 
-/// Returns the pages that a new task of a service has to pass: those that worked before the release.
+/// Returns the pages that a new task of a service has to pass: those that worked before the release, and that only it can spoil.
 ///
 /// There are none once the release has a verdict and the task stays.
 #[must_use]
 pub fn awaited_pages<'a>(state: &'a State, service: &'a Service) -> Vec<Page<'a>> {
+    let mut pages = protected_pages(state, service);
+    pages.retain(|page| {
+        page.service.id == service.id || !leads_to_earlier_version(state, page.service)
+    });
+    pages
+}
+
+/// Returns the pages that worked before the release that replaces a service's tasks, and that these tasks answer.
+fn protected_pages<'a>(state: &'a State, service: &'a Service) -> Vec<Page<'a>> {
     let Some(release) = replacing_release(state, service) else {
         return Vec::new();
     };
     let mut routed = vec![service];
     if service.spec.routes.is_empty() {
         let stack = state.services_of_stack(&release.stack).map(AsRef::as_ref);
-        let fronts = stack.filter(|front| back_end(release, front) == Some(&service.spec.name));
-        routed.extend(fronts.filter(|front| !leads_to_earlier_version(state, front)));
+        routed.extend(stack.filter(|front| back_end(release, front) == Some(&service.spec.name)));
     }
 
     let mut pages = Vec::new();
@@ -46,7 +54,7 @@ pub fn awaits_back_end(state: &State, front: &Service) -> bool {
     let mut tasks = state.tasks_of_service(back_end.id);
     !back_end.is_off()
         && !tasks.any(|task| task.is_ready() && task.traffic.is_admitted())
-        && awaited_pages(state, back_end)
+        && protected_pages(state, back_end)
             .iter()
             .any(|page| page.service.id == front.id)
 }

@@ -5,13 +5,15 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault, or that have a kind which the first ones lack.
-const RARE: [u64; 30] = [
+const RARE: [u64; 32] = [
     42,
     44,
     55,
     92,
     185,
     221,
+    320,
+    395,
     416,
     443,
     1_799_062_959,

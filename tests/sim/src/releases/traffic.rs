@@ -153,6 +153,7 @@ impl World {
         }
         self.check_candidates(&reached)?;
         self.check_held_tasks()?;
+        self.check_web_server(&reached)?;
         self.check_continuity(&reached)?;
         self.check_leftovers()
     }
@@ -248,6 +249,21 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a failed release lets no visitor through the web server to a task that is still held.
+    fn check_web_server(&self, reached: &BTreeSet<TaskId>) -> Checked {
+        let is_returning = self.applied().is_some_and(Release::is_returning);
+        let tasks = self.cluster.state.tasks();
+        // A web server can't tell replicas apart, so it reaches a held one while another is admitted.
+        let are_all_held = reached
+            .iter()
+            .all(|task| tasks[task].traffic == Traffic::Held);
+        ensure(
+            !is_returning || reached.is_empty() || !are_all_held,
+            "requests keep waiting while a held task is rolled back",
+            format!("visitors reach {}", self.describe(reached)),
+        )
     }
 
     /// Checks the site while the old tasks of a group are able to serve.

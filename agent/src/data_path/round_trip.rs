@@ -4,8 +4,10 @@ use super::packet::Times;
 use api::model::FAR_MS;
 use std::collections::VecDeque;
 
-/// Number of the samples whose shortest counts. A busy machine delays single probes, and must not seem far.
-const SAMPLES: usize = 5;
+/// Number of the samples whose shortest counts. A busy machine delays several probes in a row, and must not seem far.
+const SAMPLES: usize = 15;
+/// Number of samples from which there is a first report.
+const SAMPLES_MIN: usize = 5;
 /// Longer samples come from the clock of an earlier daemon.
 const SAMPLE_MS_MAX: u32 = 10_000;
 
@@ -46,7 +48,7 @@ impl Measurement {
             self.samples.pop_front();
         }
         self.samples.push_back(sample);
-        if self.samples.len() == SAMPLES {
+        if self.samples.len() >= SAMPLES_MIN {
             let shortest = self.samples.iter().copied().min().unwrap_or_default();
             self.reported_ms = next_report(self.reported_ms, shortest);
         }
@@ -108,6 +110,15 @@ mod tests {
     fn a_busy_neighbour_stays_near_and_one_that_has_moved_back_is_near_at_once() {
         assert_eq!(reports(&[0, 40, 90, 30, 20, 1, 50]), [0; 7]);
         assert_eq!(reports(&[50, 50, 50, 50, 50, 0])[4..], [100, 0]);
+    }
+
+    #[test]
+    fn a_near_peer_becomes_far_only_if_all_its_recent_probes_are_late() {
+        let mut delays = vec![0, 0];
+        delays.extend([20; 20]);
+        let reports = reports(&delays);
+        assert_eq!(reports[..15], [0; 15]);
+        assert_eq!(reports.last(), Some(&40));
     }
 
     #[test]

@@ -63,9 +63,15 @@ impl<'a> Point<'a> {
             return false;
         };
         // A policy that the new file drops stays in force while another stack writes the volume.
-        let backup = [&next, state]
+        let in_force = [&next, state]
             .into_iter()
             .find_map(|state| policies(state).get(&self.data.volume)?.backup.as_ref());
+        // The policy that an unused volume has kept comes into force only when the release mounts it.
+        let kept = state
+            .all_policies()
+            .filter(|(name, _)| *name == self.data.volume)
+            .find_map(|(_, policy)| policy.backup.as_ref());
+        let backup = in_force.or(kept);
         self.release.gate.is_none() && backup.is_some_and(|backup| !backup.before_release)
     }
 

@@ -124,8 +124,11 @@ pub fn check_result(
     let serving = before.serving();
     let is_readable = |version| world.is_readable(&world.files[version]);
     let could_serve = !serving.is_empty() && serving.iter().all(is_readable);
+    // A rollback that couldn't start may have left a replica of a failed release. No later rollback returns to that.
+    let earlier_rollback = before.newest().and_then(|release| release.returned());
+    let is_left_over = earlier_rollback.is_some_and(|back| !back.problem.is_empty());
     ensure(
-        !could_serve || after.serving == serving,
+        !could_serve || is_left_over || after.serving == serving,
         "a failed release that changes no data leaves the old version serving",
         text.clone(),
     )?;

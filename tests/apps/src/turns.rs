@@ -1,13 +1,13 @@
 //! Limits the number of cells whose requests are judged at the same time.
 //!
-//! The visitors of such a cell and the start of its new version need most of a CPU. With five of them on two CPUs,
+//! The visitors of such a cell and the start of its new version can each need a CPU. With two of them on two CPUs,
 //! requests wait for seconds even without a release.
 
 use std::num::NonZero;
 use std::sync::{Condvar, Mutex};
 use std::thread;
 
-/// A semaphore with one permit for each CPU.
+/// A semaphore with one permit for every two CPUs.
 pub struct Turns {
     free: Mutex<usize>,
     returned: Condvar,
@@ -18,8 +18,9 @@ pub struct Turn<'a>(&'a Turns);
 
 impl Turns {
     pub fn new() -> Self {
+        let cpus = thread::available_parallelism().map_or(1, NonZero::get);
         Self {
-            free: Mutex::new(thread::available_parallelism().map_or(1, NonZero::get)),
+            free: Mutex::new(cpus.div_ceil(2)),
             returned: Condvar::new(),
         }
     }

@@ -271,7 +271,7 @@ fn a_manager_behind_a_firewall_gets_the_port_to_open() {
     let close = |verdict: &str| {
         nft(&format!(
             "table inet firewall {{ chain in {{ type filter hook input priority 0; \
-             tcp dport 2377 ct state new {verdict}; }}; }}"
+             tcp dport 2377 {verdict}; }}; }}"
         ));
     };
     let manager = token(&first, &["manager"]);

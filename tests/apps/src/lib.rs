@@ -15,7 +15,6 @@ mod site;
 mod table;
 mod traffic;
 mod trial;
-mod turns;
 mod versions;
 mod visitors;
 

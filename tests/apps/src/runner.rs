@@ -1,12 +1,14 @@
 //! Runs the applications side by side, and the cells of each in order.
 //!
-//! The applications share the CPUs, so the start of one can delay the requests to another. A cell that has only
-//! missed a time limit therefore runs a second time at the end, alone, and that run counts. A wait that the cluster
-//! causes occurs again. A cell with a failed request gets no second run.
+//! The applications share the CPUs, so the start of one can delay the requests to another by seconds. While the
+//! requests of a cell are judged, the other applications therefore wait. A cell that has only missed a time limit
+//! runs a second time at the end, and that run counts. A wait that the cluster causes occurs again. A cell with a
+//! failed request gets no second run.
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
+use std::sync::RwLock;
 use std::thread;
 
 use anyhow::Result;
@@ -15,7 +17,9 @@ use cluster_lab::paths;
 use crate::cell::Cell;
 use crate::outcome::{Check, Outcome};
 use crate::trial::Trial;
-use crate::turns::Turns;
+
+/// The CPUs. A cell whose requests are judged takes the write lock, and all other work a read lock.
+type Machine = RwLock<()>;
 
 /// Folders of a run.
 pub struct Options {
@@ -43,11 +47,11 @@ impl Options {
 
 /// Runs the cells, and prints each outcome as soon as it is known.
 pub fn run(cells: &[Cell], options: &Options) -> Vec<Outcome> {
-    let turns = Turns::new();
+    let machine = Machine::default();
     let mut outcomes: Vec<Vec<Outcome>> = thread::scope(|scope| {
         let threads: Vec<_> = cells
             .chunk_by(|cell, next| cell.app.name == next.app.name)
-            .map(|of_app| scope.spawn(|| run_app(of_app, options, &turns)))
+            .map(|of_app| scope.spawn(|| run_app(of_app, options, &machine)))
             .collect();
         threads
             .into_iter()
@@ -55,18 +59,18 @@ pub fn run(cells: &[Cell], options: &Options) -> Vec<Outcome> {
             .collect()
     });
     for of_app in &mut outcomes {
-        repeat_noisy(of_app, options, &turns);
+        repeat_noisy(of_app, options, &machine);
     }
     outcomes.into_iter().flatten().collect()
 }
 
-fn run_app(cells: &[Cell], options: &Options, turns: &Turns) -> Vec<Outcome> {
+fn run_app(cells: &[Cell], options: &Options, machine: &Machine) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     let mut reusable = None;
     for cell in cells {
         let mut outcome = Outcome::new(cell);
         if !cell.is_undetectable() {
-            let result = run_cell(&mut reusable, &mut outcome, options, turns);
+            let result = run_cell(&mut reusable, &mut outcome, options, machine);
             outcome.record(Check::Setup, result);
         }
         println!("{outcome}");
@@ -76,12 +80,12 @@ fn run_app(cells: &[Cell], options: &Options, turns: &Turns) -> Vec<Outcome> {
 }
 
 /// Runs the cells of one application again that have only missed a time limit, and replaces their outcomes.
-fn repeat_noisy(outcomes: &mut [Outcome], options: &Options, turns: &Turns) {
+fn repeat_noisy(outcomes: &mut [Outcome], options: &Options, machine: &Machine) {
     let mut reusable = None;
     for outcome in outcomes.iter_mut().filter(|outcome| outcome.may_be_noise()) {
         let mut second = Outcome::new(&outcome.cell);
         second.first_run = std::mem::take(&mut outcome.failures);
-        let result = run_cell(&mut reusable, &mut second, options, turns);
+        let result = run_cell(&mut reusable, &mut second, options, machine);
         second.record(Check::Setup, result);
         println!("{second}");
         *outcome = second;
@@ -93,7 +97,7 @@ fn run_cell(
     reusable: &mut Option<Trial>,
     outcome: &mut Outcome,
     options: &Options,
-    turns: &Turns,
+    machine: &Machine,
 ) -> Result<()> {
     fs::create_dir_all(&options.log_dir)?;
     let path = options.log_path(&outcome.cell);
@@ -101,14 +105,19 @@ fn run_cell(
         fs::rename(&path, path.with_extension("first-run.txt"))?;
     }
     let mut log = File::create(path)?;
+    let shared = machine.read().expect("no holder panics");
     let mut trial = match reusable.take() {
         Some(trial) => trial,
         None => Trial::start(outcome.cell.app, &options.bin_dir, &log)?,
     };
     let before = trial.prepare(&outcome.cell, &log)?;
-    let turn = outcome.cell.judges_requests().then(|| turns.take());
-    trial.run(before, outcome, &log)?;
-    drop(turn);
+    if outcome.cell.judges_requests() {
+        drop(shared);
+        let _alone = machine.write().expect("no holder panics");
+        trial.run(before, outcome, &log)?;
+    } else {
+        trial.run(before, outcome, &log)?;
+    }
     writeln!(log, "{outcome}")?;
     if !outcome.has_failed(Check::Rows) {
         *reusable = Some(trial);

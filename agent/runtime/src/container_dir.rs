@@ -98,6 +98,23 @@ impl ContainerDir {
         is_dir(&self.0)
     }
 
+    /// Removes the directory with its content. Succeeds if the directory doesn't exist.
+    ///
+    /// A start may still run in another thread after its directory was renamed. Its next system call fails, but one that
+    /// had already found the directory can add a last file, so the removal is repeated once.
+    pub fn remove(&self) -> Result<()> {
+        let removed = match fs::remove_dir_all(&self.0) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+                fs::remove_dir_all(&self.0)
+            }
+            removed => removed,
+        };
+        match removed {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.context(|| format!("can't remove {}", self.0.display())),
+        }
+    }
+
     /// Returns the last renewal of the node's lease, which is stored beside the containers' directories.
     pub fn lease_renewed(&self) -> Option<BootMs> {
         lease::read_renewal(self.0.parent()?)

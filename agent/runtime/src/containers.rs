@@ -360,16 +360,12 @@ fn remove(id: &str, dir: ContainerDir, running: Option<RunningRecord>) -> Result
             None => return Ok(()),
         },
     };
-    let removed = ended.and_then(|()| match fs::remove_dir_all(&dir.0) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(error).context(|| format!("can't remove {}", dir.0.display()))
-        }
-        _ => Ok(()),
-    });
-    removed.map_err(|error| Error::Teardown {
-        id: id.to_owned(),
-        errors: vec![error.to_string()],
-    })
+    ended
+        .and_then(|()| dir.remove())
+        .map_err(|error| Error::Teardown {
+            id: id.to_owned(),
+            errors: vec![error.to_string()],
+        })
 }
 
 async fn wait_for_exit(process: ProcessId) -> io::Result<()> {

@@ -28,7 +28,7 @@ use crate::data_path::nearest::Distances;
 use api::model::{Message, PROBE_STEP_MIN};
 use api::proto::{NodeDescription, RoundTrip};
 use packet::{Probe, Size};
-use sockets::{OpenError, Receiver};
+use sockets::{OpenError, Received, Receiver};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use tokio::sync::watch;
@@ -144,9 +144,9 @@ pub(crate) async fn run(
                     Path::Next => PROBE_STEP_MIN,
                 };
             }
-            probe = receive(prober.receiver.as_ref()) => {
-                let Some(probe) = probe else { continue };
-                prober.tracker.measure(probe, prober.now_ms());
+            received = receive(prober.receiver.as_ref()) => {
+                let Some(Received { probe, at }) = received else { continue };
+                prober.tracker.measure(probe, prober.clock_ms(at));
                 if !prober.tracker.received(probe) {
                     continue;
                 }
@@ -169,7 +169,7 @@ pub(crate) async fn run(
 }
 
 /// Waits for the next packet. Never returns without a receiver.
-async fn receive(receiver: Option<&Receiver>) -> Option<Probe> {
+async fn receive(receiver: Option<&Receiver>) -> Option<Received> {
     match receiver {
         Some(receiver) => receiver.next().await,
         None => std::future::pending().await,
@@ -188,9 +188,9 @@ impl Prober {
         }
     }
 
-    /// Returns the clock for probes, which wraps around and is never 0.
-    fn now_ms(&self) -> u32 {
-        (self.began.elapsed().as_millis() as u32).max(1)
+    /// Returns a time on the clock for probes, which wraps around and is never 0.
+    fn clock_ms(&self, at: Instant) -> u32 {
+        (at.duration_since(self.began).as_millis() as u32).max(1)
     }
 
     /// Sends probes to the next peer. `mtu` is the size of the large one, bytes.
@@ -208,7 +208,7 @@ impl Prober {
             .as_ref()
             .map_or(0, |_| overlay::plan::WIREGUARD_OVERHEAD);
         let mtu = mtu.map(|mtu| mtu.saturating_sub(overhead));
-        let times = self.tracker.times(peer, self.now_ms());
+        let times = self.tracker.times(peer, self.clock_ms(Instant::now()));
         let packets = [Size::Small, Size::Full].map(|size| {
             Probe {
                 sender,

@@ -4,7 +4,7 @@ use super::packet::Times;
 use api::model::FAR_MS;
 use std::collections::VecDeque;
 
-/// Number of the samples whose shortest counts. A busy machine delays several probes in a row, and must not seem far.
+/// Number of the samples whose shortest counts. A busy network delays several probes in a row, and must not make a node seem far.
 const SAMPLES: usize = 15;
 /// Number of samples from which there is a first report.
 const SAMPLES_MIN: usize = 5;

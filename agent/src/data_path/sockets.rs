@@ -4,16 +4,20 @@ use super::DataPathEnd;
 use super::packet::{CONTENT_BYTES, ETHER_TYPE, HEADER_BYTES, Probe};
 use api::message;
 use api::model::{Message, PROBE_VNI};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
+use nix::sys::time::TimeSpec;
 use overlay::linux::{Ns, Rtnl};
 use rtnetlink::LinkVxlan;
 use socket2::{Domain, Socket, Type};
-use std::io::{self, Read};
+use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::time::Instant;
 
 pub fn port_taken(port: u16) -> Message {
     message!(
@@ -36,6 +40,13 @@ pub enum OpenError {
     Socket(#[from] io::Error),
     #[error(transparent)]
     Namespace(#[from] overlay::Error),
+}
+
+/// A probe that has arrived.
+pub struct Received {
+    pub probe: Probe,
+    /// Time at which the kernel received it. A busy daemon reads it much later, and that wait is no distance.
+    pub at: Instant,
 }
 
 /// Socket at which probes arrive.
@@ -96,6 +107,7 @@ impl Receiver {
     }
 
     fn new(socket: Socket, tunnel: Option<(PathBuf, u64)>) -> Result<Self, OpenError> {
+        setsockopt(&socket, sockopt::ReceiveTimestampns, &true).map_err(io::Error::from)?;
         // SAFETY: the descriptor is open, and the AsyncFd owns it until it is dropped.
         let registered = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) };
         let socket = registered.map_err(io::Error::from)?;
@@ -103,16 +115,35 @@ impl Receiver {
     }
 
     /// Waits for a packet. Returns `None` if it is no probe. Cancel-safe.
-    pub async fn next(&self) -> Option<Probe> {
+    pub async fn next(&self) -> Option<Received> {
         let mut content = [0; HEADER_BYTES + CONTENT_BYTES];
-        let read = self
-            .socket
-            .async_io(Interest::READABLE, |mut socket| socket.read(&mut content));
-        let len = read.await.ok()?;
+        let read = self.socket.async_io(Interest::READABLE, |socket| {
+            read_packet(socket, &mut content)
+        });
+        let (len, at) = read.await.ok()?;
         // A VXLAN link removes the headers.
         let start = self.tunnel.as_ref().map_or(0, |_| HEADER_BYTES);
-        Probe::decode(content.get(start..len)?)
+        let probe = Probe::decode(content.get(start..len)?)?;
+        Some(Received { probe, at })
     }
+}
+
+/// Reads the start of a packet. Returns the number of bytes read, and the time of the packet's arrival.
+fn read_packet(socket: &Socket, content: &mut [u8]) -> io::Result<(usize, Instant)> {
+    let mut parts = [IoSliceMut::new(content)];
+    let mut space = nix::cmsg_space!(TimeSpec);
+    let flags = MsgFlags::empty();
+    let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut space), flags)?;
+    let age = message.cmsgs()?.find_map(|part| match part {
+        ControlMessageOwned::ScmTimestampns(stamp) => {
+            (UNIX_EPOCH + Duration::from(stamp)).elapsed().ok()
+        }
+        _ => None,
+    });
+    // This clock is read second, so a delay between the two makes the sample longer. Only the shortest sample counts.
+    let now = Instant::now();
+    let at = age.and_then(|age| now.checked_sub(age)).unwrap_or(now);
+    Ok((message.bytes, at))
 }
 
 /// Sends packets to a peer's VXLAN port without waiting. The socket closes at once, so no port stays open.
@@ -138,4 +169,40 @@ pub fn allow_fragments(socket: &impl AsRawFd) -> io::Result<()> {
         )
     };
     Ok(nix::errno::Errno::result(result).map(drop)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_path::packet::{Size, Times};
+
+    #[tokio::test]
+    async fn a_probe_that_is_read_late_has_the_time_of_its_arrival() {
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let end = DataPathEnd {
+            addr: Ipv4Addr::LOCALHOST,
+            local: Ipv4Addr::LOCALHOST,
+            port: socket.local_addr().unwrap().port(),
+        };
+        let receiver = Receiver::new(socket.into(), Some((PathBuf::new(), 0))).unwrap();
+        let probe = Probe {
+            sender: end.addr,
+            size: Size::Small,
+            times: Times::default(),
+        };
+        // The kernel begins to stamp packets shortly after the first socket has asked for it.
+        for _ in 0..100 {
+            send(end, end.addr, &[probe.encode(None)]).unwrap();
+            // Stands for a daemon that waits for the CPU.
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            let read_at = Instant::now();
+            let received = receiver.next().await.unwrap();
+            assert_eq!(received.probe, probe);
+            if received.at < read_at {
+                return;
+            }
+        }
+        panic!("each probe had the time at which it was read");
+    }
 }

@@ -8,7 +8,10 @@ use super::plan::{Action, MANAGERS, Plan};
 use crate::Lab;
 
 const STORE: &str = "/var/lib/clusterd/raft";
+const KEY: &str = "/var/lib/clusterd/raft.key";
 const COPY: &str = "/var/lib/clusterd/old-store";
+/// File with the key that opens the copy.
+const COPY_KEY: &str = "/var/lib/clusterd/old-store.key";
 /// File with a log index that the copy doesn't exceed.
 const COPY_INDEX: &str = "/var/lib/clusterd/old-store.index";
 
@@ -23,6 +26,7 @@ pub fn prepare(lab: &Lab, plan: &Plan) -> Result<()> {
     };
     node.stop()?;
     node.run_ok(["cp", "-a", STORE, COPY])?;
+    node.run_ok(["cp", "-a", KEY, COPY_KEY])?;
     node.start()?;
     lab.wait_ready()?;
     let status = node.run_ok(["clusterctl", "status", "--format", "json"])?;
@@ -43,9 +47,16 @@ pub fn lose(lab: &Lab, node: usize) -> Result<()> {
 /// Kills a node's daemon, and puts the copy in place of its store. Returns a line for the log.
 ///
 /// A store that no other manager has seen advance can't be told from a current one, so the store is only deleted then.
+/// The same holds after a demotion and a promotion, because the node's new key doesn't open the copy.
 pub fn revert(lab: &Lab, node: usize) -> Result<&'static str> {
     let is_manager = lab.node(node).run(["test", "-d", STORE])?.success();
     lose(lab, node)?;
+    let has_same_key = lab.node(node).run(["cmp", KEY, COPY_KEY])?.success();
+    if !has_same_key {
+        return Ok(
+            "           the node no longer has the old store's key: its store is only deleted",
+        );
+    }
     let copied: u64 = lab.node(node).run_ok(["cat", COPY_INDEX])?.trim().parse()?;
     for other in (1..=MANAGERS).filter(|other| *other != node) {
         let text = lab

@@ -8,7 +8,7 @@
 
 # The oldest Rust that Cargo.toml allows, on Debian 12, as in the release workflow.
 # The compiler runs natively and cross-compiles, because emulation is several times slower.
-FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build-linux
+FROM --platform=$BUILDPLATFORM rust:1.100-bookworm AS build-linux
 ENV CARGO_INCREMENTAL=0
 WORKDIR /src
 ARG ARCH=amd64

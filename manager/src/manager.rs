@@ -342,7 +342,6 @@ impl Manager {
     }
 
     /// Collects this manager's metrics. Ends within seconds, also without a quorum.
-    #[must_use]
     pub fn metrics(&self) -> BoxFuture<'static, crate::metrics::Metrics> {
         let control = self.control.clone();
         Box::pin(async move { crate::control::metrics::collect(&control).await })

@@ -56,8 +56,8 @@ impl Digest {
             _ => Err(bad()),
         };
         let mut out = [0; 32];
-        for (byte, pair) in out.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = nibble(pair[0])? << 4 | nibble(pair[1])?;
+        for (byte, &[high, low]) in out.iter_mut().zip(digits.as_chunks().0) {
+            *byte = nibble(high)? << 4 | nibble(low)?;
         }
         Ok(Self(out))
     }

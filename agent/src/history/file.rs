@@ -121,7 +121,8 @@ impl Ring {
                 let part = &mut buffer[..count as usize * BLOCK_LEN];
                 // A part that can't be read is a gap.
                 let read = file.read_at(part, self.offset(layer, first)).unwrap_or(0);
-                for (block, step) in part[..read].chunks_exact(BLOCK_LEN).zip(first..) {
+                let (blocks, _) = part[..read].as_chunks::<BLOCK_LEN>();
+                for (block, step) in blocks.iter().zip(first..) {
                     if is_valid(block, step) {
                         let last = last_keys.entry(step).or_default();
                         for (key, values) in entries(block) {
@@ -158,12 +159,11 @@ fn is_valid(block: &[u8], step: u32) -> bool {
 }
 
 fn entries(block: &[u8]) -> impl Iterator<Item = (Key, Values)> {
-    block[HEAD_LEN..]
-        .chunks_exact(ENTRY_LEN)
-        .filter_map(|entry| {
-            let (key, values) = entry.split_first_chunk()?;
-            let (numbers, _) = values.as_chunks::<4>();
-            let values = std::array::from_fn(|at| f32::from_le_bytes(numbers[at]));
-            Some((Key::from_le_bytes(*key), Values(values)))
-        })
+    let (entries, _) = block[HEAD_LEN..].as_chunks::<ENTRY_LEN>();
+    entries.iter().filter_map(|entry| {
+        let (key, values) = entry.split_first_chunk()?;
+        let (numbers, _) = values.as_chunks::<4>();
+        let values = std::array::from_fn(|at| f32::from_le_bytes(numbers[at]));
+        Some((Key::from_le_bytes(*key), Values(values)))
+    })
 }

@@ -158,11 +158,11 @@ impl Work for Job {
                             let cached_until = cached_s.map_or(earlier, |it| {
                                 earlier.max(now.plus_ms(u64::from(it) * 1_000))
                             });
-                            stored.published = Some(DnsPublication {
-                                cached_until,
-                                ..published.clone()
-                            })
-                            .filter(|_| stored.names == zone.names);
+                            stored.published =
+                                (stored.names == zone.names).then(|| DnsPublication {
+                                    cached_until,
+                                    ..published.clone()
+                                });
                             stored.challenges.retain(|it| !stale.contains(it));
                         }
                     };

@@ -211,8 +211,9 @@ fn downtimes(system: &dyn System, docker: &Docker) -> Result<Vec<f64>> {
         .skip(1)
         .map(str::parse)
         .collect::<Result<Vec<f64>, _>>()?;
-    Ok(times
-        .chunks_exact(2)
-        .map(|pair| (pair[1] - pair[0]) * 1_000.0)
+    let (pairs, _) = times.as_chunks();
+    Ok(pairs
+        .iter()
+        .map(|[start, end]| (end - start) * 1_000.0)
         .collect())
 }

@@ -6,8 +6,9 @@ use volume_data::tar_reader::{Limits, Rules, TarReader};
 /// Reads an archive by each set of rules, also with right checksums, which random changes would spoil.
 pub fn tar(bytes: &[u8]) {
     let mut mended = bytes.to_vec();
-    for block in mended
-        .chunks_exact_mut(512)
+    let (blocks, _) = mended.as_chunks_mut::<512>();
+    for block in blocks
+        .iter_mut()
         .filter(|it| it[257..].starts_with(b"ustar"))
     {
         block[148..156].fill(b' ');

@@ -5,16 +5,15 @@ use crate::record::{HealthState, Status};
 use crate::{Container, Engine};
 use agent::shared::{Prober, health_probe};
 use jiff::Timestamp;
-use std::convert::Infallible;
 
 impl Engine {
     /// Runs the container's checks until the future is dropped.
-    pub(super) async fn check_health(&self, container: &Container) -> Infallible {
+    pub(super) async fn check_health(&self, container: &Container) -> ! {
         let Some(probe) = health_probe(
             &container.record().config.spec,
             &images::ImageConfig::default(),
         ) else {
-            return std::future::pending().await;
+            std::future::pending().await
         };
         let started = container.record().state.started.unwrap_or_default();
         // A clock that was set back must not prolong the start period.

@@ -67,7 +67,7 @@ async fn upload_once(registry: &Registry, blob: Pushed, body: impl Fn() -> Body)
     let begun = registry
         .send_once(Method::POST, UPLOADS, empty)
         .await
-        .map_err(|failure| match failure.error {
+        .map_err(|failure| match *failure.error {
             Error::NotInRegistry { .. } => no_repository(registry).into(),
             _ => failure,
         })?;
@@ -83,9 +83,9 @@ async fn upload_once(registry: &Registry, blob: Pushed, body: impl Fn() -> Body)
             .body(body())
     };
     let sent = registry.send_once(Method::PUT, url.as_str(), fill).await;
-    sent.map(drop).map_err(|failure| match failure.error {
+    sent.map(drop).map_err(|failure| match *failure.error {
         Error::NotInRegistry { .. } => Failure {
-            error: registry.bad_answer("it has lost the upload"),
+            error: Box::new(registry.bad_answer("it has lost the upload")),
             retry: Retry::Backoff,
         },
         _ => failure,

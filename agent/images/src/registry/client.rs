@@ -230,7 +230,7 @@ impl Registry {
                 true => Retry::Backoff,
                 false => Retry::Never,
             },
-            error: self.unreachable(&url, error),
+            error: Box::new(self.unreachable(&url, error)),
         })
     }
 
@@ -297,7 +297,10 @@ impl Registry {
             },
             _ => self.bad_answer(reason),
         };
-        Err(Failure { error, retry })
+        Err(Failure {
+            error: Box::new(error),
+            retry,
+        })
     }
 
     /// Returns the next piece of a response's body.

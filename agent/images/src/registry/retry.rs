@@ -17,14 +17,14 @@ pub(crate) type Attempt<T> = Result<T, Failure>;
 
 /// Failed attempt.
 pub(crate) struct Failure {
-    pub error: Error,
+    pub error: Box<Error>,
     pub retry: Retry,
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self {
-            error,
+            error: Box::new(error),
             retry: Retry::Never,
         }
     }
@@ -91,7 +91,7 @@ where
             Err(failure) => failure,
         };
         let Some(pause) = retry.pause(retries) else {
-            return Err(error);
+            return Err(*error);
         };
         tracing::info!(%error, ?pause, "repeating a request");
         tokio::time::sleep(pause).await;

@@ -72,7 +72,7 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, state: Arc<State>
             let take_break = || {
                 let less = |left: usize| left.checked_sub(1);
                 let order = Ordering::Relaxed;
-                state.breaks.fetch_update(order, order, less).is_ok()
+                state.breaks.try_update(order, order, less).is_ok()
             };
             if (bytes > BREAK_BYTES && take_break())
                 || to_server.write_all(&buffer[..n]).await.is_err()

@@ -429,7 +429,7 @@ async fn end_drains(client: &Client) -> Result<bool> {
         };
         let usual = serde_json::from_str(label).unwrap_or(Availability::Active);
         // A value that the user has set meanwhile stays.
-        let usual = Some(usual).filter(|_| node.spec.availability == Availability::Drain);
+        let usual = (node.spec.availability == Availability::Drain).then_some(usual);
         let request = UpdateNodeRequest {
             node: node.id.to_string(),
             availability: usual.map(|it| proto::Availability::from(it).into()),

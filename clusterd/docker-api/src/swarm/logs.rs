@@ -126,7 +126,7 @@ impl Writer {
         let mut line = Vec::new();
         if self.timestamps {
             let at = Timestamp::from_nanosecond(record.at_ns.into()).unwrap_or_default();
-            line.extend(time::format(at).bytes().chain([b' ']));
+            line.extend(time::format(at).bytes().chain(*b" "));
         }
         if let Some(cache) = &mut self.details {
             if !cache.contains_key(&record.task_id) {

@@ -117,7 +117,8 @@ async fn transfer(job: &Rounds, leader: &Leader, node: NodeId) -> Result<Timesta
         let set = Set::of(state, &observed, observed.volumes.get(&job.set)?).ok()?;
         let round = work::round(state, &observed, &set, node)?;
         let is_target = work::targets(state, &observed, &set).contains(&node);
-        Some((state.nodes().get(&node)?.clone(), round)).filter(|_| is_target)
+        let to = state.nodes().get(&node)?;
+        is_target.then(|| (to.clone(), round))
     };
     let found = leader.read(read).await?;
     let (to, round) = found.ok_or_else(|| Status::aborted("the standby has changed"))?;

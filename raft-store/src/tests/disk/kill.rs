@@ -62,7 +62,7 @@ async fn write(dir: &Path, life: &str) {
     })
     .await;
     println!("\nready");
-    for n in 0.. {
+    for n in 0..usize::MAX {
         let name = format!("{life}.{n}-{}", "x".repeat([10, 3_000, 60_000][n % 3]));
         propose(&handles, stack(&name)).await;
         println!("\nacknowledged {name}");

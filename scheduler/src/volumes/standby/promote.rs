@@ -87,7 +87,8 @@ fn down_node(state: &State, id: NodeId) -> Option<&Node> {
 /// Returns the volume's last move if that is a promotion that was undone.
 fn undone(volume: &ClusterVolume) -> Option<(&VolumeMove, &Promotion)> {
     let last = volume.last_move.as_ref()?;
-    Some((last, last.promotion.as_ref()?)).filter(|_| last.step == MoveStep::Undone)
+    let promotion = last.promotion.as_ref()?;
+    (last.step == MoveStep::Undone).then_some((last, promotion))
 }
 
 /// Returns the silence of its node after which a task writes to a volume no more; `None` if it may go on for ever.

@@ -246,7 +246,10 @@ impl History {
         let percent = if actions.len() > RELEASES_KEPT { 5 } else { 80 };
         let steps = actions.into_iter().map(|action| Step {
             action,
-            interruption: Some(INTERRUPTIONS[random.place(4)]).filter(|_| random.chance(percent)),
+            interruption: {
+                let interruption = INTERRUPTIONS[random.place(4)];
+                random.chance(percent).then_some(interruption)
+            },
             is_in_stage: false,
             // Only a rollback with data has the phase `Restoring`, which is its second.
             phase: match action == Action::RollbackWithData && random.chance(60) {
@@ -312,7 +315,8 @@ fn small_change(random: &mut Random) -> Change {
 }
 
 fn any_deploy(random: &mut Random) -> Action {
-    let flaw = Some(FLAWS[random.place(FLAWS.len())]).filter(|_| random.chance(55));
+    let flaw = FLAWS[random.place(FLAWS.len())];
+    let flaw = random.chance(55).then_some(flaw);
     deploy(random, flaw)
 }
 

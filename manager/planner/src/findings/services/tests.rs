@@ -49,7 +49,7 @@ impl Scene {
             service_name: "web".into(),
             slot,
             template_revision: self.service.template_revision,
-            node: Some(NodeId(1)).filter(|_| state != TaskState::Pending),
+            node: (state != TaskState::Pending).then_some(NodeId(1)),
             desired: TaskState::Running,
             not_before: Timestamp(0),
             addresses: Vec::new(),

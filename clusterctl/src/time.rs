@@ -95,7 +95,7 @@ fn describe(at: Timestamp, now: Timestamp, zone: TimeZone) -> String {
     } else {
         ago(at.as_millisecond(), now)
     };
-    let local = at.to_zoned(zone);
+    let local = at.to_zoned_datetime(zone);
     if local.offset().is_zero() {
         return format!("{at} ({age})");
     }

@@ -103,7 +103,7 @@ fn config(ca: &Path, cert: &Path, key: &Path) -> Result<ServerConfig> {
             .add(root)
             .with_context(|| format!("{} has an invalid certificate", ca.display()))?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = support::tls::provider();
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
     let private = PrivateKeyDer::from_pem_slice(read(key)?.as_bytes()).with_context(|| {

@@ -4,14 +4,13 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder};
 use rustls::{ClientConfig, RootCertStore};
 use std::net::IpAddr;
-use std::sync::Arc;
 
 pub const USER_AGENT: &str = concat!("clusterd/", env!("CARGO_PKG_VERSION"));
 
 /// Returns the settings of a client for `host` that trusts only `roots` and follows no redirects. It uses the proxy of the
 /// environment, except for this machine.
 pub fn builder(host: &str, roots: RootCertStore) -> Result<ClientBuilder, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = support::tls::provider();
     let tls = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

@@ -9,6 +9,7 @@ mod ingress;
 mod interfaces;
 mod lab;
 mod lifecycle;
+mod listing;
 mod names;
 mod neighbours;
 mod networks;

@@ -227,7 +227,7 @@ impl Client {
 
     /// Returns new settings, so that no session is resumed and each connection shows the current certificate.
     fn tls(&self) -> Result<Arc<ClientConfig>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = support::tls::provider();
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(self.roots.clone())

@@ -21,6 +21,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use std::sync::Arc;
 use std::time::Duration;
+use support::tls::provider;
 
 /// Reason that certificates and keys can't be used for TLS.
 #[derive(Debug, thiserror::Error)]
@@ -45,10 +46,6 @@ pub enum TlsError {
     /// The root certificate can't be used to verify clients.
     #[error("the root certificate can't be used: {0}")]
     Root(String),
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn certificates(what: &'static str, pem: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -89,7 +89,7 @@ pub fn unnamed_slot(name: &str) -> Option<&str> {
 pub fn aside_time(name: &str) -> Option<Timestamp> {
     let time = kept_origin(name).map(|_| &name[name.len() - TIME_LEN..])?;
     let time = jiff::civil::DateTime::strptime(TIME_FORMAT, time).ok()?;
-    let time = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+    let time = time.to_zoned_datetime(jiff::tz::TimeZone::UTC).ok()?;
     Some(Timestamp(time.timestamp().as_millisecond()))
 }
 

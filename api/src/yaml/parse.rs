@@ -134,7 +134,7 @@ impl<'t> Reader<'t, '_> {
             return too_much(self);
         }
         let (mut node, depth, anchor, tag) = match event {
-            Event::Alias(id) => {
+            Event::Alias { anchor_id: id, .. } => {
                 let Some((node, depth)) = self.anchors.get(&id) else {
                     self.path.clear();
                     return Err(self.fault(at, "invalid YAML: recursive references", None));
@@ -144,20 +144,26 @@ impl<'t> Reader<'t, '_> {
                 }
                 return Ok((node.clone(), *depth));
             }
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar {
+                value: text,
+                style,
+                anchor_id,
+                tag,
+                ..
+            } => {
                 if !self.budget.take(text.len() / 64) {
                     return too_much(self);
                 }
                 let value = self.scalar(&text, style, tag.as_deref(), at);
-                (Node::new(at, value), 0, anchor, tag)
+                (Node::new(at, value), 0, anchor_id, tag)
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id, tag, .. } => {
                 let (items, depth) = self.list(level)?;
-                (Node::new(at, Value::List(items)), depth, anchor, tag)
+                (Node::new(at, Value::List(items)), depth, anchor_id, tag)
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id, tag, .. } => {
                 let (entries, depth) = self.map(level)?;
-                (Node::new(at, Value::Map(entries)), depth, anchor, tag)
+                (Node::new(at, Value::Map(entries)), depth, anchor_id, tag)
             }
             _ => return Err(self.fault(at, "invalid YAML: expected a value", None)),
         };
@@ -207,7 +213,7 @@ impl<'t> Reader<'t, '_> {
                 }
                 value
             }
-            _ if style == ScalarStyle::Plain => plain(text),
+            _ if style.is_plain() => plain(text),
             _ => Value::Text(text.into()),
         }
     }
@@ -215,7 +221,7 @@ impl<'t> Reader<'t, '_> {
     fn list(&mut self, level: usize) -> Result<(Vec<Node>, usize), Fault> {
         let (mut items, mut deepest) = (Vec::new(), 0);
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::SequenceEnd) {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 break;
             }
             let end = self.path.len();
@@ -233,12 +239,11 @@ impl<'t> Reader<'t, '_> {
         let mut lines: HashMap<String, u64> = HashMap::new();
         let mut merged = Vec::new();
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let at = self.position(&span.start);
-            let is_merge_key =
-                matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == "<<");
+            let is_merge_key = matches!(&event, Event::Scalar { value, style, .. } if style.is_plain() && value == "<<");
             let key = self.key(event, at)?;
             let Some((event, span)) = self.next()? else {
                 break;
@@ -271,12 +276,16 @@ impl<'t> Reader<'t, '_> {
 
     fn key(&self, event: Event<'t>, at: Position) -> Result<String, Fault> {
         let key = match event {
-            Event::Scalar(text, style, _, tag) => {
-                let null =
-                    style == ScalarStyle::Plain && tag.is_none() && plain(&text) == Value::Null;
+            Event::Scalar {
+                value: text,
+                style,
+                tag,
+                ..
+            } => {
+                let null = style.is_plain() && tag.is_none() && plain(&text) == Value::Null;
                 (!null).then(|| text.into_owned())
             }
-            Event::Alias(id) => match self.anchors.get(&id) {
+            Event::Alias { anchor_id: id, .. } => match self.anchors.get(&id) {
                 Some((node, _)) if node.value == Value::Null => None,
                 Some((node, _)) if node.scalar().is_some() => node.scalar(),
                 _ => {

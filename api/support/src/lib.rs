@@ -10,5 +10,6 @@ pub mod disk_space;
 pub mod htpasswd;
 pub mod kernel;
 pub mod task;
+pub mod tls;
 
 pub use backoff::Backoff;

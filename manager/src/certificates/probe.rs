@@ -91,8 +91,7 @@ async fn request(
     address: IpAddr,
     attempt: &CertificateAttempt,
 ) -> reqwest::Result<Answer> {
-    // Fails if a provider is installed already, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    support::tls::install_provider();
     // A CDN may redirect to HTTPS. Like the CA, the probe accepts any certificate there: the answer is the proof.
     let client = reqwest::Client::builder()
         .no_proxy()

@@ -137,7 +137,11 @@ impl Server {
         for value in values {
             let data = match value {
                 Value::Address(address) => RData::from(*address),
-                Value::Text(text) => RData::TXT(TXT::new(vec![text.clone()])),
+                Value::Text(text) => {
+                    let text =
+                        TXT::try_from(text.clone()).map_err(|error| format!("{name}: {error}"))?;
+                    RData::TXT(text)
+                }
             };
             let mut record = Record::from_rdata(wire::name(name)?, ttl_s.unwrap_or(0), data);
             if ttl_s.is_none() {

@@ -6,7 +6,6 @@ use crate::{
 };
 use rustls::{
     InconsistentKeys,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
@@ -64,7 +63,8 @@ pub(crate) fn provisional() -> Option<Arc<CertifiedKey>> {
     static KEY: LazyLock<Option<Arc<CertifiedKey>>> = LazyLock::new(|| {
         let made = rcgen::generate_simple_self_signed(["provisional.invalid".to_owned()]).ok()?;
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let certified = CertifiedKey::from_der(vec![made.cert.into()], key, &default_provider());
+        let certified =
+            CertifiedKey::from_der(vec![made.cert.into()], key, &support::tls::provider());
         certified.ok().map(Arc::new)
     });
     KEY.clone()
@@ -100,7 +100,7 @@ impl Certificate {
         }
         let key = PrivateKeyDer::from_pem_slice(self.key_pem.0.as_bytes())
             .map_err(|_| "the key is not in PEM format, or has a passphrase")?;
-        CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
+        CertifiedKey::from_der(chain, key, &support::tls::provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 "the key does not belong to the first certificate of the chain".into()
             }

@@ -277,7 +277,7 @@ pub fn trusting(certificate: &Certificate, protocol: &str) -> Arc<ClientConfig> 
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(certificate.chain_pem.as_bytes());
     roots.add(root.unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = ::support::tls::provider();
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let mut config = builder

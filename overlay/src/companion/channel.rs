@@ -98,10 +98,9 @@ impl Channel {
 
     /// Waits for a daemon. Cancel-safe.
     pub async fn accept(listener: &AsyncFd<OwnedFd>) -> io::Result<Self> {
-        let accept = |listener: &OwnedFd| Ok(accept4(listener.as_raw_fd(), FLAGS)?);
+        let accept = |listener: &OwnedFd| Ok(accept4(listener, FLAGS)?);
         let fd = listener.async_io(Interest::READABLE, accept).await?;
-        // SAFETY: the kernel has just returned the descriptor, so nothing else owns it.
-        register(unsafe { OwnedFd::from_raw_fd(fd) }).map(Self)
+        register(fd).map(Self)
     }
 
     pub async fn send(&self, message: &Message) -> io::Result<()> {

@@ -1,23 +1,22 @@
 //! The host's VXLAN link to the other nodes, for connections to published ports, and the routes to each of them.
 
 use super::{
-    link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_mtu, set_neigh, vxlan_link},
+    link::{delete_link, find, index, set_addr, set_fdb, set_mtu, set_neigh, vxlan_link},
     netns::Ns,
     read::{links, read_neigh},
-    rtnl::Rtnl,
+    rtnl::{Rtnl, is_errno},
 };
 use crate::{
     Error, Result,
     plan::{INGRESS_IF, Mac, Vxlan, ingress_addr, ingress_mark, mac_of},
 };
-use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
 use netlink_packet_route::{
     AddressFamily,
     route::{RouteMessage, RouteProtocol, RouteScope},
     rule::{RuleAction, RuleAttribute, RuleMessage},
 };
-use rtnetlink::{IpVersion, RouteMessageBuilder};
+use rtnetlink::{RouteMessageBuilder, RuleMessageBuilder};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
@@ -104,16 +103,19 @@ pub async fn set_ingress_nodes(rtnl: &Rtnl, nodes: &BTreeSet<Ipv4Addr>) -> Resul
             set_neigh(rtnl, INGRESS_IF, addr.into(), Some(mac_of(addr))).await?;
         }
         for route in [route_to(link, addr), route_through(link, addr, mark)] {
-            let done = rtnl.route().add(route).replace().execute().await;
+            let done = rtnl.route().replace(route).execute().await;
             done.map_err(Error::netlink(format!("routing to node {node}")))?;
         }
         if protected.contains(&mark) {
             continue;
         }
-        let rule = rtnl.rule().add().v4().priority(RULE_PRIORITY).fw_mark(mark);
-        let mut rule = rule.table_id(mark).action(RuleAction::ToTable);
-        rule.message_mut().attributes.push(PROTECTED);
-        match rule.execute().await {
+        let rule = RuleMessageBuilder::<Ipv4Addr>::new()
+            .priority(RULE_PRIORITY)
+            .fw_mark(mark)
+            .table_id(mark)
+            .action(RuleAction::ToTable)
+            .append_attribute(PROTECTED);
+        match rtnl.rule().add(rule.build()).execute().await {
             Err(e) if !is_errno(&e, libc::EEXIST) => {
                 return Err(Error::netlink(format!("adding a rule for node {node}"))(e));
             }
@@ -157,7 +159,7 @@ pub async fn delete_ingress_link(rtnl: &Rtnl) -> Result<()> {
 
 /// Returns the route to a node's own address on the link.
 fn route_to(link: u32, addr: Ipv4Addr) -> RouteMessage {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(addr, 32)
         .output_interface(link)
         .scope(RouteScope::Link)
@@ -166,7 +168,7 @@ fn route_to(link: u32, addr: Ipv4Addr) -> RouteMessage {
 
 /// Returns the default route of a node's routing table, for replies that have to return through the node.
 fn route_through(link: u32, addr: Ipv4Addr, table: u32) -> RouteMessage {
-    RouteMessageBuilder::<Ipv4Addr>::new()
+    RouteMessageBuilder::<Ipv4Addr>::new_static()
         .gateway(addr)
         .output_interface(link)
         .scope(RouteScope::Universe)
@@ -177,14 +179,14 @@ fn route_through(link: u32, addr: Ipv4Addr, table: u32) -> RouteMessage {
 
 /// Returns the overlay's own routing rules with their marks.
 async fn rules(rtnl: &Rtnl) -> Result<Vec<(u32, RuleMessage)>> {
+    let dump = || {
+        rtnl.rule()
+            .dump()
+            .match_family(AddressFamily::Inet)
+            .execute()
+    };
     let mut found = Vec::new();
-    let _turn = rtnl.dump_turn().await;
-    let mut stream = std::pin::pin!(rtnl.rule().get(IpVersion::V4).execute());
-    while let Some(rule) = stream
-        .try_next()
-        .await
-        .map_err(Error::netlink("listing routing rules"))?
-    {
+    for rule in rtnl.list("listing routing rules", dump).await? {
         let is_own = rule
             .attributes
             .contains(&RuleAttribute::Priority(RULE_PRIORITY));

@@ -1,6 +1,11 @@
 //! Changes links, addresses, routes and neighbours. Each function sends one or a few netlink messages.
 
-use super::{blocking::blocking, netns::Ns, rtnl::Rtnl, sysctl::set_sysctl};
+use super::{
+    blocking::blocking,
+    netns::Ns,
+    rtnl::{Rtnl, is_errno},
+    sysctl::set_sysctl,
+};
 use crate::{
     Error, Result,
     plan::{BRIDGE, LinkState, Mac, VXLAN, Vxlan, peer_mac},
@@ -9,13 +14,13 @@ use futures_util::TryStreamExt;
 use ipnet::{Ipv4Net, Ipv6Net};
 use netlink_packet_route::{
     AddressFamily,
-    address::AddressAttribute,
     link::{InfoData, InfoKind, InfoVeth, LinkMessage},
     neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
     route::{RouteProtocol, RouteScope},
 };
 use rtnetlink::{
-    LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, RouteMessageBuilder,
+    AddressMessageBuilder, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan,
+    NeighbourMessageBuilder, RouteMessageBuilder,
 };
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -23,14 +28,9 @@ use std::{
 };
 use tokio::runtime;
 
-/// Returns true if `error` is this errno from the kernel.
-pub(super) fn is_errno(error: &rtnetlink::Error, errno: i32) -> bool {
-    matches!(error, rtnetlink::Error::NetlinkError(e) if e.raw_code() == -errno)
-}
-
 /// Returns the index of a link, or `None` if there is no such link.
 pub(super) async fn find(rtnl: &Rtnl, name: &str) -> Result<Option<u32>> {
-    let mut links = rtnl.link().get().match_name(name.to_owned()).execute();
+    let mut links = rtnl.link().dump().match_name(name).execute();
     match links.try_next().await {
         Ok(link) => Ok(link.map(|link| link.header.index)),
         Err(e) if is_errno(&e, libc::ENODEV) => Ok(None),
@@ -79,7 +79,7 @@ pub(super) async fn add(rtnl: &Rtnl, action: &str, message: LinkMessage) -> Resu
 /// The kernel's refusal.
 pub async fn delete_link(rtnl: &Rtnl, name: &str) -> Result<()> {
     let message = LinkUnspec::new_with_name(name).build();
-    match rtnl.link().del_with_message(message).execute().await {
+    match rtnl.link().del(message).execute().await {
         Err(e) if !is_errno(&e, libc::ENODEV) => {
             Err(Error::netlink(format!("deleting link {name}"))(e))
         }
@@ -114,7 +114,7 @@ pub async fn create_bridge(rtnl: &Rtnl) -> Result<()> {
     let bridge = LinkBridge::new(BRIDGE).mcast_snooping(false).up().build();
     add(rtnl, "creating a network's bridge", bridge).await?;
     let bridge = index(rtnl, BRIDGE).await?;
-    let up = LinkUnspec::new_with_index(bridge).up().build();
+    let up = LinkUnspec::new_with_ifindex(bridge).up().build();
     set(rtnl, "bringing up a network's bridge", up).await
 }
 
@@ -160,7 +160,7 @@ pub async fn create_vxlan(host: &Rtnl, rtnl: &Rtnl, ns: &Ns, vxlan: &Vxlan) -> R
 /// The kernel's refusal.
 pub async fn join_bridge(rtnl: &Rtnl, name: &str, bridge: &str) -> Result<()> {
     let (port, bridge) = (index(rtnl, name).await?, index(rtnl, bridge).await?);
-    let message = LinkUnspec::new_with_index(port)
+    let message = LinkUnspec::new_with_ifindex(port)
         .controller(bridge)
         .up()
         .build();
@@ -174,12 +174,12 @@ pub async fn join_bridge(rtnl: &Rtnl, name: &str, bridge: &str) -> Result<()> {
 /// The kernel's refusal.
 pub async fn route_veth(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) -> Result<()> {
     let index = bring_up(rtnl, name).await?;
-    let mut request = rtnl.address().add(index, own.into(), 32).replace();
-    request.message_mut().attributes = vec![
-        AddressAttribute::Local(own.into()),
-        AddressAttribute::Address(task.into()),
-    ];
-    request
+    let address = AddressMessageBuilder::<Ipv4Addr>::new()
+        .ifindex(index)
+        .address(own, 32)
+        .peer(task);
+    rtnl.address()
+        .replace(address.build())
         .execute()
         .await
         .map_err(Error::netlink(format!("routing {task} to {name}")))
@@ -190,14 +190,14 @@ pub async fn route_veth(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) 
 /// # Errors
 /// The kernel's refusal.
 pub async fn restore_route(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) -> Result<()> {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(task, 32)
         .output_interface(index(rtnl, name).await?)
         .pref_source(own)
         .scope(RouteScope::Link)
         .protocol(RouteProtocol::Kernel)
         .build();
-    let done = rtnl.route().add(route).replace().execute().await;
+    let done = rtnl.route().replace(route).execute().await;
     done.map_err(Error::netlink(format!("routing {task} to {name}")))
 }
 
@@ -206,7 +206,7 @@ pub async fn restore_route(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Add
 /// # Errors
 /// The kernel's refusal.
 pub async fn set_mtu(rtnl: &Rtnl, name: &str, mtu: u32) -> Result<()> {
-    let message = LinkUnspec::new_with_index(index(rtnl, name).await?).mtu(mtu);
+    let message = LinkUnspec::new_with_ifindex(index(rtnl, name).await?).mtu(mtu);
     set(rtnl, &format!("setting the MTU of {name}"), message.build()).await
 }
 
@@ -282,12 +282,11 @@ pub(super) async fn set_ipv6_addr(rtnl: &Rtnl, ns: &Ns, name: &str, addr: Ipv6Ne
         Ok(())
     })?;
     rtnl.address()
-        .add(
+        .replace_ip(
             index(rtnl, name).await?,
             addr.addr().into(),
             addr.prefix_len(),
         )
-        .replace()
         .execute()
         .await
         .map_err(Error::netlink(format!("setting address {addr} on {name}")))
@@ -305,7 +304,7 @@ fn veth(bridge: Option<u32>, ns: &Ns, name: &str, link: &LinkState) -> LinkMessa
         .name(link.peer.as_str())
         .address(peer_mac(link.mac).to_vec())
         .mtu(link.mtu)
-        .set_info_data(InfoData::Veth(InfoVeth::Peer(own)))
+        .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(own)]))
         .up();
     match bridge {
         Some(bridge) => other.controller(bridge).build(),
@@ -319,7 +318,7 @@ fn veth(bridge: Option<u32>, ns: &Ns, name: &str, link: &LinkState) -> LinkMessa
 /// The kernel's refusal.
 pub async fn bring_up(rtnl: &Rtnl, name: &str) -> Result<u32> {
     let index = index(rtnl, name).await?;
-    let up = LinkUnspec::new_with_index(index).up().build();
+    let up = LinkUnspec::new_with_ifindex(index).up().build();
     set(rtnl, &format!("bringing up {name}"), up).await?;
     Ok(index)
 }
@@ -335,8 +334,7 @@ pub async fn set_addr(rtnl: &Rtnl, name: &str, addr: Ipv4Net) -> Result<()> {
 
 async fn add_addr(rtnl: &Rtnl, index: u32, name: &str, addr: Ipv4Net) -> Result<()> {
     rtnl.address()
-        .add(index, addr.addr().into(), addr.prefix_len())
-        .replace()
+        .replace_ip(index, addr.addr().into(), addr.prefix_len())
         .execute()
         .await
         .map_err(Error::netlink(format!("setting address {addr} on {name}")))
@@ -355,12 +353,15 @@ pub async fn set_fdb(
 ) -> Result<()> {
     let port = index(rtnl, name).await?;
     if present {
-        return rtnl
-            .neighbours()
-            .add_bridge(port, &mac)
+        let entry = NeighbourMessageBuilder::new()
+            .family(AddressFamily::Bridge)
+            .ifindex(port)
+            .link_layer_address(&mac)
             .flags(NeighbourFlags::Own)
-            .destination(node.into())
-            .replace()
+            .destination(node.into());
+        return rtnl
+            .neighbour()
+            .replace(entry.build())
             .execute()
             .await
             .map_err(Error::netlink(format!("forwarding to node {node}")));
@@ -390,29 +391,22 @@ pub async fn set_fdb(
 /// The kernel's refusal. Deleting a missing entry succeeds.
 pub async fn set_neigh(rtnl: &Rtnl, name: &str, addr: IpAddr, mac: Option<Mac>) -> Result<()> {
     let port = index(rtnl, name).await?;
+    let entry = NeighbourMessageBuilder::new()
+        .ifindex(port)
+        .destination(addr);
     if let Some(mac) = mac {
         return rtnl
-            .neighbours()
-            .add(port, addr)
-            .link_layer_address(&mac)
-            .replace()
+            .neighbour()
+            .replace(entry.link_layer_address(&mac).build())
             .execute()
             .await
             .map_err(Error::netlink(format!("setting neighbour {addr}")));
     }
-    let mut message = NeighbourMessage::default();
-    let (family, destination) = match addr {
-        IpAddr::V4(addr) => (AddressFamily::Inet, NeighbourAddress::Inet(addr)),
-        IpAddr::V6(addr) => (AddressFamily::Inet6, NeighbourAddress::Inet6(addr)),
-    };
-    message.header.family = family;
-    message.header.ifindex = port;
-    message.attributes = vec![NeighbourAttribute::Destination(destination)];
-    delete_neighbour(rtnl, "deleting a neighbour entry", message).await
+    delete_neighbour(rtnl, "deleting a neighbour entry", entry.build()).await
 }
 
 async fn delete_neighbour(rtnl: &Rtnl, action: &str, message: NeighbourMessage) -> Result<()> {
-    match rtnl.neighbours().del(message).execute().await {
+    match rtnl.neighbour().del(message).execute().await {
         Err(e) if !is_errno(&e, libc::ENOENT) => Err(Error::netlink(action)(e)),
         _ => Ok(()),
     }

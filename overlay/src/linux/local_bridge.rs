@@ -76,7 +76,7 @@ pub async fn announce_mac(rtnl: &Rtnl, ns: &Ns, name: &str, mac: Mac) -> Result<
         Ok(())
     })?;
     // Setting the address notifies the neighbours even if it is the same.
-    let message = LinkUnspec::new_with_index(index(rtnl, name).await?).address(mac.to_vec());
+    let message = LinkUnspec::new_with_ifindex(index(rtnl, name).await?).address(mac.to_vec());
     let done = rtnl.link().set(message.build()).execute().await;
     done.map_err(Error::netlink(format!("setting the MAC address of {name}")))
 }

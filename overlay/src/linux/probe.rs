@@ -1,7 +1,11 @@
 //! Checks the machine's requirements before anything is changed.
 
 use super::{
-    host_thread::HostThread, link::is_errno, netns::Ns, nftables::NftSocket, read, rtnl::Rtnl,
+    host_thread::HostThread,
+    netns::Ns,
+    nftables::NftSocket,
+    read,
+    rtnl::{Rtnl, is_errno},
 };
 use crate::{Config, Error, Result, plan::VXLAN};
 use rtnetlink::LinkVxlan;

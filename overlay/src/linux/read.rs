@@ -2,13 +2,12 @@
 
 use super::{link, rtnl::Rtnl};
 use crate::{
-    Error, Result,
+    Result,
     plan::{
         BRIDGE, FIRST_IF, GATEWAY_BRIDGE, GATEWAY_PORT_PREFIX, HOST_VETH_PREFIX, HostState,
         INGRESS_IF, LinkState, Mac, NetworkState, SharedLink, TaskNetState, VXLAN, Vxlan,
     },
 };
-use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
 use netlink_packet_route::{
     AddressFamily,
@@ -17,7 +16,6 @@ use netlink_packet_route::{
     neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourState},
     route::{RouteAddress, RouteAttribute, RouteHeader, RouteMetric, RouteType},
 };
-use rtnetlink::RouteMessageBuilder;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
@@ -104,14 +102,9 @@ impl Link {
 }
 
 pub(super) async fn links(rtnl: &Rtnl) -> Result<Vec<Link>> {
-    let _turn = rtnl.dump_turn().await;
-    rtnl.link()
-        .get()
-        .execute()
-        .map_ok(Link::from)
-        .try_collect()
-        .await
-        .map_err(Error::netlink("listing links"))
+    let dump = || rtnl.link().dump().execute();
+    let messages = rtnl.list("listing links", dump).await?;
+    Ok(messages.into_iter().map(Link::from).collect())
 }
 
 /// Lists IPv4 addresses with the index of their link.
@@ -123,16 +116,14 @@ pub(super) async fn addresses(rtnl: &Rtnl) -> Result<Vec<(u32, Ipv4Net)>> {
 /// Lists IPv4 addresses with the index of their link and their peer, which is the address itself except on
 /// point-to-point links.
 async fn addresses_and_peers(rtnl: &Rtnl) -> Result<Vec<(u32, Ipv4Net, Ipv4Addr)>> {
-    let mut request = rtnl.address().get();
-    request.message_mut().header.family = AddressFamily::Inet;
+    let dump = || {
+        rtnl.address()
+            .dump()
+            .match_family(AddressFamily::Inet)
+            .execute()
+    };
     let mut found = Vec::new();
-    let _turn = rtnl.dump_turn().await;
-    let mut stream = std::pin::pin!(request.execute());
-    while let Some(message) = stream
-        .try_next()
-        .await
-        .map_err(Error::netlink("listing addresses"))?
-    {
+    for message in rtnl.list("listing addresses", dump).await? {
         let (mut own, mut peer) = (None, None);
         for attribute in &message.attributes {
             match attribute {
@@ -159,15 +150,14 @@ struct Route {
 }
 
 async fn routes(rtnl: &Rtnl) -> Result<Vec<Route>> {
-    let request = RouteMessageBuilder::<Ipv4Addr>::new().build();
+    let dump = || {
+        rtnl.route()
+            .dump()
+            .match_family(AddressFamily::Inet)
+            .execute()
+    };
     let mut found = Vec::new();
-    let _turn = rtnl.dump_turn().await;
-    let mut stream = std::pin::pin!(rtnl.route().get(request).execute());
-    while let Some(message) = stream
-        .try_next()
-        .await
-        .map_err(Error::netlink("listing routes"))?
-    {
+    for message in rtnl.list("listing routes", dump).await? {
         // Skips the local table, which holds the host's own addresses. Their links' routes cover these.
         let header = &message.header;
         if header.kind != RouteType::Unicast {
@@ -301,18 +291,14 @@ pub async fn read_network(rtnl: &Rtnl) -> Result<NetworkState> {
 }
 
 async fn read_fdb(rtnl: &Rtnl, port: u32) -> Result<BTreeMap<Mac, Ipv4Addr>> {
-    let request = rtnl
-        .neighbours()
-        .get()
-        .set_address_family(AddressFamily::Bridge);
+    let dump = || {
+        rtnl.neighbour()
+            .dump()
+            .match_family(AddressFamily::Bridge)
+            .execute()
+    };
     let mut fdb = BTreeMap::new();
-    let _turn = rtnl.dump_turn().await;
-    let mut stream = std::pin::pin!(request.execute());
-    while let Some(message) = stream
-        .try_next()
-        .await
-        .map_err(Error::netlink("listing forwarding entries"))?
-    {
+    for message in rtnl.list("listing forwarding entries", dump).await? {
         if message.header.ifindex != port || !message.header.flags.contains(NeighbourFlags::Own) {
             continue;
         }
@@ -340,15 +326,9 @@ pub(super) async fn read_neigh(
     port: u32,
     family: AddressFamily,
 ) -> Result<BTreeMap<IpAddr, Mac>> {
-    let request = rtnl.neighbours().get().set_address_family(family);
+    let dump = || rtnl.neighbour().dump().match_family(family).execute();
     let mut neigh = BTreeMap::new();
-    let _turn = rtnl.dump_turn().await;
-    let mut stream = std::pin::pin!(request.execute());
-    while let Some(message) = stream
-        .try_next()
-        .await
-        .map_err(Error::netlink("listing neighbours"))?
-    {
+    for message in rtnl.list("listing neighbours", dump).await? {
         let header = &message.header;
         if header.ifindex != port || header.state != NeighbourState::Permanent {
             continue;

@@ -27,17 +27,17 @@ const IPV6_SUBNET_METRIC: u32 = 256;
 /// The kernel's refusal.
 pub async fn set_gateway_route(rtnl: &Rtnl, name: &str, via: Ipv4Addr) -> Result<()> {
     let link = index(rtnl, name).await?;
-    let to_gateway = RouteMessageBuilder::<Ipv4Addr>::new()
+    let to_gateway = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(via, 32)
         .output_interface(link)
         .scope(RouteScope::Link)
         .table_id(libc::RT_TABLE_DEFAULT.into());
-    let default = RouteMessageBuilder::<Ipv4Addr>::new()
+    let default = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .gateway(via)
         .output_interface(link)
         .protocol(RouteProtocol::Boot);
     for route in [to_gateway, default] {
-        let done = rtnl.route().add(route.build()).replace().execute().await;
+        let done = rtnl.route().replace(route.build()).execute().await;
         done.map_err(Error::netlink(format!(
             "setting the default route to {via}"
         )))?;
@@ -58,7 +58,7 @@ pub async fn share_first_link(rtnl: &Rtnl, shared: &SharedLink) -> Result<()> {
     let link = link.ok_or_else(|| Error::not_found(format!("link {FIRST_IF}")))?;
     let mtu = shared.route_mtu(link.mtu);
     if let Some(subnet) = shared.subnet6 {
-        let route = RouteMessageBuilder::<Ipv6Addr>::new()
+        let route = RouteMessageBuilder::<Ipv6Addr>::new_static()
             .destination_prefix(subnet.network(), subnet.prefix_len())
             .output_interface(link.index)
             .priority(IPV6_SUBNET_METRIC)
@@ -67,7 +67,7 @@ pub async fn share_first_link(rtnl: &Rtnl, shared: &SharedLink) -> Result<()> {
             tracing::debug!(%error, "the container may have turned IPv6 off");
         }
     }
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(shared.inner.network(), shared.inner.prefix_len())
         .output_interface(link.index)
         .pref_source(shared.inner.addr())
@@ -81,6 +81,6 @@ async fn replace_route(rtnl: &Rtnl, mut route: RouteMessage, mtu: Option<u32>) -
         let metrics = RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]);
         route.attributes.push(metrics);
     }
-    let done = rtnl.route().add(route).replace().execute().await;
+    let done = rtnl.route().replace(route).execute().await;
     done.map_err(Error::netlink("setting the MTU of a network's route"))
 }

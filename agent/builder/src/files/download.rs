@@ -57,8 +57,7 @@ async fn get(
     host: &dyn Host,
     mut url: Url,
 ) -> Result<reqwest::Response, Box<dyn std::error::Error>> {
-    // Fails if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    support::tls::install_provider();
     for _ in 0..=REDIRECTS_MAX {
         let name = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         // A proxy may know a name that the node doesn't.

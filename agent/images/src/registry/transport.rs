@@ -50,8 +50,7 @@ fn names(host: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the settings of an HTTP client for `host[:port]`. The client follows no redirects.
 pub(super) fn builder(registry: &str, host: &str, options: &PullOptions) -> Result<ClientBuilder> {
-    // Fails if a provider is installed already, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    support::tls::install_provider();
     let mut builder = Client::builder()
         .user_agent(USER_AGENT)
         .connect_timeout(CONNECT_TIMEOUT)
@@ -96,7 +95,7 @@ fn verifying(
             reason,
         ))
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = support::tls::provider();
     let system = rustls_native_certs::load_native_certs().certs;
     let verifier = Trusted::new(trusted, system, provider.clone()).map_err(failed)?;
     let config = ClientConfig::builder_with_provider(provider)

@@ -172,7 +172,7 @@ impl Drop for Registry {
 
 /// Returns an HTTP client for pushing images.
 pub fn http() -> reqwest::Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    ::support::tls::install_provider();
     reqwest::Client::new()
 }
 

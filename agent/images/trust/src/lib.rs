@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_trusted_certificate_needs_the_right_name_and_dates() {
         let (own, other) = (self_signed(), self_signed());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = support::tls::provider();
         let trusted = Trusted::new(vec![own.clone()], Vec::new(), provider).unwrap();
         let verify = |certificate: &CertificateDer<'_>, name: &'static str, year: u64| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));

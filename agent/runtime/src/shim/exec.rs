@@ -122,9 +122,9 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> 
     // Left over, it only takes some memory until the container is removed.
     let _ = fs::remove_file(&file);
     close_own_streams();
-    let reaper = built
-        .map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))?
-        .as_raw();
+    let (reaper, _terminal) =
+        built.map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))?;
+    let reaper = reaper.as_raw();
     if exec.background {
         // The reaper must outlive its processes. Fails if it has ended.
         let _ = fs::write(

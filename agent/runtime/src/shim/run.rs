@@ -211,7 +211,8 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
         .map_err(|e| with_causes(&e))?
         .with_executor(program);
     let (builder, streams) = streams::connect(builder, dir, record)?;
-    let mut container = builder
+    // The terminal, if any, arrives over the console socket.
+    let (mut container, _terminal) = builder
         .as_init(&dir.0)
         .with_systemd(false)
         .with_detach(true)

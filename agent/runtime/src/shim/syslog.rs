@@ -23,7 +23,7 @@ fn message_in(syslog: &Syslog, line: &OutputLine<'_>, zone: TimeZone) -> Vec<u8>
         SyslogFormat::Rfc3164 => {
             let time = line
                 .at
-                .to_zoned(zone)
+                .to_zoned_datetime(zone)
                 .strftime("%b %e %H:%M:%S")
                 .to_string();
             // This machine's own server expects no host name.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::postgres::Identity;
 use crate::request::{Keep, Size, Snapshot};
@@ -38,7 +38,7 @@ pub fn expired<'a>(series: &'a [Snapshot], keep: Keep, zone: &TimeZone) -> Vec<&
         let mut periods = BTreeSet::new();
         for (index, snapshot) in newest_first() {
             let time = Timestamp::try_from(snapshot.time).unwrap_or_default();
-            let period = period_of(Zoned::new(time, zone.clone()).datetime());
+            let period = period_of(ZonedDateTime::new(time, zone.clone()).datetime());
             if periods.len() < count as usize && (periods.insert(period) || index == 0) {
                 kept.insert(index);
             }
@@ -116,7 +116,11 @@ mod tests {
         ];
         let snapshot = |(index, time): (usize, &str)| Snapshot {
             id: index.to_string(),
-            time: time.parse::<Timestamp>().expect("valid").into(),
+            time: time
+                .parse::<Timestamp>()
+                .expect("valid")
+                .try_into()
+                .expect("in range"),
             cluster: String::new(),
             group: String::new(),
             host: String::new(),

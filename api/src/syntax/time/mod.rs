@@ -11,7 +11,7 @@ use crate::message;
 use crate::model::Message;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, ToSpan, Zoned};
+use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, ToSpan, ZonedDateTime};
 use std::collections::BTreeMap;
 use written::{Day, Written};
 
@@ -39,9 +39,9 @@ enum Problem {
     UnknownWord(String),
     /// The weekday doesn't fit the date, or two zones differ.
     Contradiction,
-    Ambiguous(Vec<Zoned>),
+    Ambiguous(Vec<ZonedDateTime>),
     /// Has the present time in the text's zone.
-    NotYet(Zoned),
+    NotYet(ZonedDateTime),
 }
 
 /// Reads a point in time. One before 1970 becomes the start of that year.
@@ -69,7 +69,7 @@ fn read(text: &str, context: &Context) -> Result<Timestamp, Problem> {
     let written = Written::read(text).ok_or(Problem::Invalid)?;
     let mut readings = BTreeMap::new();
     for zone in zone::candidates(&written.zones, context)? {
-        let now = context.now.to_zoned(zone);
+        let now = context.now.to_zoned_datetime(zone);
         for reading in readings_in_zone(&written, &now, context.later_today)? {
             readings.insert(reading.timestamp(), reading);
         }
@@ -132,9 +132,9 @@ fn age(text: &str) -> Option<SignedDuration> {
 /// Returns the moments that a text can mean in the zone of `now`.
 fn readings_in_zone(
     written: &Written,
-    now: &Zoned,
+    now: &ZonedDateTime,
     later_today: LaterToday,
-) -> Result<Vec<Zoned>, Problem> {
+) -> Result<Vec<ZonedDateTime>, Problem> {
     let mut readings = Vec::new();
     for date in dates(written, now.date()).ok_or(Problem::Invalid)? {
         if written
@@ -208,7 +208,7 @@ impl Problem {
     }
 }
 
-fn with_offset_and_utc(reading: &Zoned) -> String {
+fn with_offset_and_utc(reading: &ZonedDateTime) -> String {
     let at = reading.timestamp();
     if reading.offset().is_zero() {
         return at.to_string();

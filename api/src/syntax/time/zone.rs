@@ -3,7 +3,7 @@
 use super::{Context, Problem};
 use jiff::civil::{Date, Time};
 use jiff::tz::{self, AmbiguousOffset, Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 use std::collections::BTreeSet;
 
 /// A zone in a text.
@@ -52,9 +52,9 @@ fn meanings(zone: &Zone, own: Option<&TimeZone>, now: Timestamp) -> Result<Vec<T
 /// Returns the user's local time as a second reading, if a text has the abbreviation of the wrong season, such as `CET` in July.
 pub(super) fn in_other_season(
     written: &[Zone],
-    reading: &Zoned,
+    reading: &ZonedDateTime,
     context: &Context,
-) -> Option<Zoned> {
+) -> Option<ZonedDateTime> {
     let [Zone::Word(word)] = written else {
         return None;
     };
@@ -64,7 +64,7 @@ pub(super) fn in_other_season(
     {
         return None;
     }
-    reading.datetime().to_zoned(own.clone()).ok()
+    reading.datetime().to_zoned_datetime(own.clone()).ok()
 }
 
 fn offsets_anywhere(abbreviation: &str, now: Timestamp) -> BTreeSet<Offset> {
@@ -92,10 +92,11 @@ pub(super) fn moments(
     date: Date,
     time: Option<Time>,
     zone: &TimeZone,
-) -> Result<Vec<Zoned>, Problem> {
+) -> Result<Vec<ZonedDateTime>, Problem> {
     let Some(time) = time else {
         return Ok(vec![
-            date.to_zoned(zone.clone()).map_err(|_| Problem::Invalid)?,
+            date.to_zoned_datetime(zone.clone())
+                .map_err(|_| Problem::Invalid)?,
         ]);
     };
     let local = date.to_datetime(time);
@@ -109,7 +110,7 @@ pub(super) fn moments(
         .into_iter()
         .map(|offset| {
             local
-                .to_zoned(TimeZone::fixed(offset))
+                .to_zoned_datetime(TimeZone::fixed(offset))
                 .map_err(|_| Problem::Invalid)
         })
         .collect()

@@ -170,7 +170,7 @@ fn over_time(stats: &RouteStats, format: Format) -> Result<()> {
     output::list(format, &rows, &header, |row| {
         let at = jiff::Timestamp::from_millisecond(row.at).unwrap_or_default();
         let mut cells = row.cells(
-            at.to_zoned(jiff::tz::TimeZone::system())
+            at.to_zoned_datetime(jiff::tz::TimeZone::system())
                 .strftime(pattern)
                 .to_string(),
         );

@@ -21,7 +21,11 @@ pub(super) async fn prune(api: Arc<Api>, request: Request) -> Result<Response> {
         free_bytes_min: bytes("min-free-space")?,
         ..PruneRequest::default()
     };
-    let until = filters.until()?.map_or_else(SystemTime::now, Into::into);
+    let until = match filters.until()? {
+        Some(until) => SystemTime::try_from(until)
+            .map_err(|_| ApiError::invalid("the filter until is out of range"))?,
+        None => SystemTime::now(),
+    };
     let filter = move |record: &CacheRecord| {
         filters.labels(&Default::default())
             && filters.any("id", |id| record.id.hex().starts_with(id))

@@ -42,6 +42,9 @@ impl Criu {
     pub fn set_ext_unix_sk(&mut self, _is_on: bool) {}
     pub fn set_shell_job(&mut self, _is_on: bool) {}
     pub fn set_tcp_established(&mut self, _is_on: bool) {}
+    pub fn set_tcp_skip_in_flight(&mut self, _is_on: bool) {}
+    pub fn set_page_server(&mut self, _address: String, _port: i32) {}
+    pub fn set_empty_net_ns(&mut self, _is_on: bool) {}
     pub fn set_file_locks(&mut self, _is_on: bool) {}
     pub fn set_orphan_pts_master(&mut self, _is_on: bool) {}
     pub fn set_manage_cgroups(&mut self, _is_on: bool) {}

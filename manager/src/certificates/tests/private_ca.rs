@@ -4,7 +4,6 @@ use planner::certificates::pem;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};
-use std::sync::Arc;
 use std::time::Duration;
 
 fn sign(state: &mut State, at: Timestamp) {
@@ -25,7 +24,7 @@ fn root(state: &State) -> String {
 fn verify(root: &str, state: &State, host: &str, name: &str) -> Result<(), rustls::Error> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(pem::chain(root.as_bytes()).unwrap());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = support::tls::provider();
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
         .build()
         .unwrap();

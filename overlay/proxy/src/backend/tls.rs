@@ -3,7 +3,6 @@
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 use std::{io, net::Ipv4Addr, sync::Arc};
@@ -16,7 +15,7 @@ pub(super) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     name: &str,
     is_http2: bool,
 ) -> io::Result<TlsStream<S>> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(support::tls::provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
@@ -64,7 +63,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider()
+        support::tls::provider()
             .signature_verification_algorithms
             .supported_schemes()
     }

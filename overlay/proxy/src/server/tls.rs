@@ -3,7 +3,7 @@
 use crate::{certificates::provisional, rules::host, shared::Shared};
 use rustls::{
     ServerConfig,
-    crypto::ring::{Ticketer, default_provider},
+    crypto::ring::Ticketer,
     server::{ClientHello, NoServerSessionStorage, ResolvesServerCert},
     sign::CertifiedKey,
 };
@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 pub(super) const ALPN_HTTP2: &[u8] = b"h2";
 
 pub(super) fn acceptor(shared: Arc<Shared>) -> Result<TlsAcceptor, rustls::Error> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(support::tls::provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver(shared)));

@@ -11,9 +11,9 @@ mod user_space;
 pub use keys::{KeyPair, PublicKey, parse_public_key, show_public_key};
 
 use super::{
-    link::{delete_link, index, is_errno, set_addr},
+    link::{delete_link, index, set_addr},
     netns::Ns,
-    rtnl::Rtnl,
+    rtnl::{Rtnl, is_errno},
 };
 use crate::{Error, Result};
 use ipnet::Ipv4Net;
@@ -144,15 +144,15 @@ impl Tunnel {
             }
         };
         let link = index(&rtnl, DEVICE).await?;
-        let message = LinkUnspec::new_with_index(link).mtu(mtu).build();
+        let message = LinkUnspec::new_with_ifindex(link).mtu(mtu).build();
         let set = rtnl.link().set(message).execute().await;
         set.map_err(Error::netlink("setting the MTU of the encrypted link"))?;
         set_addr(&rtnl, DEVICE, Ipv4Net::from(own)).await?;
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+        let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
             .output_interface(link)
             .scope(RouteScope::Link)
             .build();
-        let routed = rtnl.route().add(route).replace().execute().await;
+        let routed = rtnl.route().replace(route).execute().await;
         routed.map_err(Error::netlink("routing through the encrypted link"))?;
         Ok(Self {
             rtnl,

@@ -70,7 +70,7 @@ fn invalid(problem: impl ToString) -> Error {
 }
 
 fn tls(bucket: &Bucket, ca: &str) -> Result<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = support::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(invalid)?;

@@ -15,8 +15,8 @@ use std::thread;
 use std::time::Instant;
 
 use chunker::Chunker;
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use rustic_core::jiff::tz::TimeZone;
+use rustic_core::jiff::{Timestamp, Zoned};
 use rustic_core::repofile::SnapshotFile;
 use rustic_core::{FileType, TreeId};
 

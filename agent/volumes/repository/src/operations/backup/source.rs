@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use jiff::Timestamp;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::Node;
 use volume_data::tree::{Mounts, Walk};
 

@@ -14,6 +14,7 @@ runs:
         path: |
           ~/.cargo/registry
           target/peers
-          target/*/.fingerprint
-          target/*/build
-          target/*/deps/lib*
+          target/*/build/*/*/fingerprint
+          target/*/build/*/*/run
+          target/*/build/*/*/out/*
+          !target/*/build/*/*/out/*-????????????????

@@ -26,14 +26,16 @@ pub fn labs() -> Result<PathBuf> {
 
 /// Returns the folder of the binaries that were built together with the running program.
 ///
-/// A test runs in cargo's `deps` folder, and the binaries are in its parent. `lab` and `bench` are in the same folder.
+/// A test runs in `build/CRATE/HASH/out` below that folder. `lab` and `bench` are in the folder itself.
 pub fn bin_dir() -> Result<PathBuf> {
     let exe = std::env::current_exe().context("cannot get the path of this program")?;
     let dir = exe
         .parent()
         .ok_or_else(|| anyhow!("{} has no folder", exe.display()))?;
-    if dir.file_name().is_some_and(|n| n == "deps")
-        && let Some(parent) = dir.parent()
+    if dir.ends_with("out")
+        && let Some(build) = dir.ancestors().nth(3)
+        && build.ends_with("build")
+        && let Some(parent) = build.parent()
     {
         return Ok(parent.to_owned());
     }

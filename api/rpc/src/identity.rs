@@ -121,13 +121,21 @@ pub struct KeyRequest {
     pub key_pem: String,
 }
 
+/// Generates an ECDSA P-256 key. rcgen's default is P-384, which makes each handshake several times slower.
+///
+/// # Errors
+/// If the system provides no randomness.
+pub fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 impl KeyRequest {
     /// Generates an ECDSA P-256 key.
     ///
     /// # Errors
     /// If the system provides no randomness.
     pub fn generate() -> Result<Self, rcgen::Error> {
-        Self::of(&KeyPair::generate()?)
+        Self::of(&new_key()?)
     }
 
     /// Makes a request for an existing private key, PEM.
@@ -145,5 +153,17 @@ impl KeyRequest {
             csr_pem: params.serialize_request(key)?.pem()?,
             key_pem: key.serialize_pem(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_request_is_p_256() {
+        let request = KeyRequest::generate().unwrap();
+        let key = KeyPair::from_pem(&request.key_pem).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 }

@@ -63,7 +63,7 @@ pub(crate) fn serial() -> SerialNumber {
 /// # Errors
 /// If the system provides no randomness.
 pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<ClusterCa, CaError> {
-    let key = KeyPair::generate().map_err(CaError::Sign)?;
+    let key = rpc::identity::new_key().map_err(CaError::Sign)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     // The time in its name distinguishes it from the previous root.

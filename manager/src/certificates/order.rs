@@ -207,7 +207,7 @@ impl Ordering<'_> {
 
     /// Creates the order.
     async fn place(&mut self, account: &Account, old: &Certificate) -> Result<Order, Stop> {
-        let key_pem = KeyPair::generate().map_err(bad_key)?.serialize_pem();
+        let key_pem = rpc::identity::new_key().map_err(bad_key)?.serialize_pem();
         let counted = self
             .store
             .update_account(|_, account, now| limits::note_order(account, now));

@@ -53,7 +53,7 @@ fn current(state: &State, now: Timestamp) -> Result<(Issuer, Option<Op>), rcgen:
             return Ok((old.content.clone(), None));
         }
         Some(old) => KeyPair::from_pem(&old.content.key_pem.text)?,
-        None => KeyPair::generate()?,
+        None => rpc::identity::new_key()?,
     };
     let cluster = state.cluster().map(|cluster| cluster.id.to_string());
     let name = format!("Routes of cluster {}", cluster.unwrap_or_default());
@@ -114,7 +114,7 @@ pub(super) fn issue(state: &State, hosts: &[String], now: Timestamp) -> Result<V
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(unusable)?;
+        let key = rpc::identity::new_key().map_err(unusable)?;
         let signed = params.signed_by(&key, &signer).map_err(unusable)?;
         let leaf = Leaf::of(std::slice::from_ref(signed.der())).map_err(unusable)?;
         let pair = (signed.pem(), key.serialize_pem().into());

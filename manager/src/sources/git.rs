@@ -39,7 +39,7 @@ const SSH: &str = "command ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=1
 
 /// Returns a new deploy key, and its public part.
 pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), Message> {
-    let private = rcgen::KeyPair::generate()
+    let private = rpc::identity::new_key()
         .map_err(|error| error.to_string())?
         .serialize_pem();
     let file = MemoryFile::new(&private)?;

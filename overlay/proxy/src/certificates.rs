@@ -61,10 +61,12 @@ impl Certificates {
 /// Returns a certificate that no client trusts, for load balancers and CDNs that check none.
 pub(crate) fn provisional() -> Option<Arc<CertifiedKey>> {
     static KEY: LazyLock<Option<Arc<CertifiedKey>>> = LazyLock::new(|| {
-        let made = rcgen::generate_simple_self_signed(["provisional.invalid".to_owned()]).ok()?;
-        let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
+        let params = rcgen::CertificateParams::new(["provisional.invalid".to_owned()]).ok()?;
+        let certificate = params.self_signed(&key).ok()?;
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         let certified =
-            CertifiedKey::from_der(vec![made.cert.into()], key, &support::tls::provider());
+            CertifiedKey::from_der(vec![certificate.into()], key, &support::tls::provider());
         certified.ok().map(Arc::new)
     });
     KEY.clone()

@@ -103,13 +103,26 @@ async fn a_pooled_connection_that_closes_on_a_get_is_replaced() {
 }
 
 #[tokio::test]
+async fn a_chunked_response_loses_its_contradicting_length() {
+    let (backend, listener) = manual("web").await;
+    let server = Server::start([route("http://a.test", &[&backend])]);
+    let mut client = server.open(&request("GET", "a.test", "/", "")).await;
+    let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n";
+    let (mut upstream, _) = accept(&listener).await;
+    write(&mut upstream, &format!("{head}5\r\nwhole\r\n0\r\n\r\n")).await;
+    let response = read_rest(&mut client).await.to_lowercase();
+    assert_has(&response, &[" 200 ", "whole"]);
+    assert!(!response.contains("content-length: 1"), "{response}");
+}
+
+#[tokio::test]
 async fn an_invalid_or_cut_response_never_looks_complete() {
     let (backend, listener) = manual("web").await;
     let server = Server::start([route("http://a.test", &[&backend])]);
     let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n";
     for response in [
         "nonsense\r\n\r\n",
-        &format!("{chunked}Content-Length: 1\r\n\r\n"),
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\n",
     ] {
         let mut client = server.open(&request("GET", "a.test", "/", "")).await;
         write(&mut accept(&listener).await.0, response).await;

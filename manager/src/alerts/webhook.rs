@@ -39,7 +39,8 @@ pub async fn send(url: &Confidential, request: Request) -> Result<(), Failure> {
         None => client.get(url),
     };
     for (name, value) in request.headers {
-        call = call.header(name, value);
+        // As text, only ASCII would be accepted.
+        call = call.header(name, value.into_bytes());
     }
     let response = call.send().await.map_err(describe)?;
     let status = response.status();

@@ -1,5 +1,6 @@
 //! A table in the form that requests use. It never changes; its successor takes over the pools and counters.
 
+use crate::rules::headers::text_value;
 use crate::{
     Backend, Problem, Route, Table,
     backend::Pool,
@@ -127,7 +128,7 @@ impl Active {
             url: url.clone(),
             path: place.path.clone(),
             depth: place.depth(),
-            stripped: place.path.parse().ok().filter(|_| is_stripped),
+            stripped: text_value(&place.path).filter(|_| is_stripped),
             users: users.clone().unwrap_or_default(),
             is_valid: users.is_ok(),
             pools,
@@ -182,7 +183,7 @@ impl Route {
     fn headers(&self) -> Result<Headers, String> {
         let invalid = |name: &str| format!("invalid header {name:?}");
         let set = self.headers.iter().map(|(name, value)| {
-            (name.parse().ok().zip(value.parse().ok())).ok_or_else(|| invalid(name))
+            (name.parse().ok().zip(text_value(value))).ok_or_else(|| invalid(name))
         });
         let copied = self.checker.iter().flat_map(|it| &it.headers);
         let copied = copied.map(|name| name.parse().map_err(|_| invalid(name)));

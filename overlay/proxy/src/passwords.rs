@@ -3,6 +3,7 @@
 //! A right password is hashed once and then recognised. One hash is computed at a time, addresses take turns, and a pause
 //! of the same length follows each wrong password. So wrong passwords cost at most half of one core.
 
+use crate::rules::headers::text_value;
 use crate::{Failure, lock, rules::htpasswd};
 use http::HeaderValue;
 use ring::hmac;
@@ -43,7 +44,7 @@ impl Users {
         let mut by_name = HashMap::new();
         for (name, hash) in entries {
             let user = User {
-                name: name.parse().map_err(|_| "a user's name is invalid")?,
+                name: text_value(name).ok_or("a user's name is invalid")?,
                 hash,
                 accepted: Mutex::default(),
             };

@@ -8,6 +8,18 @@ use std::io::Read;
 use tokio::io::AsyncReadExt;
 
 #[tokio::test]
+async fn paths_and_the_headers_of_a_route_may_be_utf_8() {
+    let mut moved = route("http://a.test/old", &[]);
+    moved.redirect = Some(Redirect {
+        to: "https://b.test/new".into(),
+        permanent: false,
+    });
+    moved.headers = vec![("X-Author".into(), "Jürgen".into())];
+    let response = Server::start([moved]).get("/old/größe", "").await;
+    assert_has(&response, &[" 302 ", "https://b.test/new/größe", "Jürgen"]);
+}
+
+#[tokio::test]
 async fn a_redirect_needs_no_back_end() {
     let mut route = route("http://a.test/old", &[]);
     let to = "https://b.test/new".into();

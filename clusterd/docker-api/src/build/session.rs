@@ -94,7 +94,7 @@ impl Session {
             .header(header::CONTENT_TYPE, grpc::GRPC)
             .header(header::TE, "trailers");
         for (name, value) in headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(body);
         let request = request.map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -62,7 +62,7 @@ impl Probe<'_> {
                 if self.is_https { "https" } else { "http" },
             );
         if !self.stripped_prefix.is_empty() {
-            request = request.header("x-forwarded-prefix", self.stripped_prefix);
+            request = request.header("x-forwarded-prefix", self.stripped_prefix.as_bytes());
         }
         let request = request.body(String::new())?;
         let (mut sender, connection) = Builder::new()

@@ -148,7 +148,7 @@ impl<'a> Forwarder<'a> {
             "x-forwarded-method",
             self.head.method.as_str().parse().ok()?,
         );
-        fields.insert("x-forwarded-uri", uri.parse().ok()?);
+        fields.insert("x-forwarded-uri", headers::text_value(&uri)?);
         *question.headers_mut() = fields;
         Some(question)
     }

@@ -1,6 +1,7 @@
 //! The proxy's own responses, and the body of all responses.
 
 use super::{endless::Cutoff, exchange::Exchange, gzip::Gzip, tunnel::Tunnel};
+use crate::rules::headers::text_value;
 use crate::{
     Failure,
     backend::{Download, Wire},
@@ -37,7 +38,7 @@ pub(super) fn text(status: StatusCode, text: Bytes) -> Response<Source> {
 }
 
 pub(super) fn redirect(status: StatusCode, location: String) -> Result<Response<Source>, Failure> {
-    let location = location.try_into().or(Err(Failure::InvalidPath))?;
+    let location = text_value(&location).ok_or(Failure::InvalidPath)?;
     let mut response = text(status, Bytes::new());
     response.headers_mut().insert(LOCATION, location);
     Ok(response)

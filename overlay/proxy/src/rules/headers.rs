@@ -47,6 +47,12 @@ pub fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
     headers.insert(UPGRADE, protocol);
 }
 
+/// Returns a text as a header's value, or `None` if it has a control character. `parse` refuses all that isn't ASCII, but
+/// paths, names of users and the headers of a route may be UTF-8.
+pub fn text_value(text: &str) -> Option<HeaderValue> {
+    HeaderValue::from_bytes(text.as_bytes()).ok()
+}
+
 fn is_hop_by_hop(name: &HeaderName) -> bool {
     matches!(
         *name,

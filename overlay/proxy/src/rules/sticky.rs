@@ -38,7 +38,7 @@ pub fn set_cookie(name: &str, token: &str, path: &str, scheme: Scheme) -> Option
         Scheme::Https => "; Secure",
     };
     let cookie = format!("{name}={token}; Path={path}; HttpOnly; SameSite=Lax{secure}");
-    cookie.try_into().ok()
+    super::headers::text_value(&cookie)
 }
 
 #[cfg(test)]

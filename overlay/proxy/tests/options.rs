@@ -16,7 +16,7 @@ async fn paths_and_the_headers_of_a_route_may_be_utf_8() {
     });
     moved.headers = vec![("X-Author".into(), "Jürgen".into())];
     let response = Server::start([moved]).get("/old/größe", "").await;
-    assert_has(&response, &[" 302 ", "https://b.test/new/größe", "Jürgen"]);
+    assert_has(&response, &[" 307 ", "https://b.test/new/größe", "Jürgen"]);
 }
 
 #[tokio::test]

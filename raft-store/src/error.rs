@@ -80,7 +80,7 @@ pub(crate) fn stopped(error: impl std::fmt::Display) -> ProposeError {
 /// name; this returns the store's text alone.
 pub(crate) fn stop_reason(fatal: &Fatal<TypeConfig>) -> String {
     let text = fatal.to_string();
-    match text.split_once("std::io::error::Error: ") {
+    match text.split_once(&format!("{}: ", std::any::type_name::<std::io::Error>())) {
         Some((_, error)) => error.to_owned(),
         None => text,
     }

@@ -38,7 +38,7 @@ fn limits(limits: &Resources, support: &NodeSupport) -> Result<Value, ContainerE
         resources["memory"] = memory;
     }
     if support.cgroup_v2 && support.swap_limit && forbids_swap(limits) {
-        // libcgroups computes this value from the section `memory`, but doesn't write a 0.
+        // libcgroups computes this value from the section `memory`, but only if the memory has a limit.
         resources["unified"] = json!({ "memory.swap.max": "0" });
     }
     if let Some(nano_cpus) = limits.nano_cpus_max {

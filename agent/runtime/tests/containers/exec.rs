@@ -67,6 +67,14 @@ async fn a_signal_reaches_all_processes_of_the_group() {
     let script = "echo ready; sleep 2000; echo still here";
     let mut session = world.exec(&id, script, ExecSpec::default()).await;
     read_until(&mut session, "ready").await;
+    // A signal before the child's start would reach only the shell.
+    tokio::time::timeout(LONG, async {
+        while !commands(&id).iter().any(|command| command == "sleep 2000") {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await
+    .unwrap_or_else(|_| panic!("{:?}", commands(&id)));
     session.control().signal(libc::SIGINT).unwrap();
     assert_eq!(wait(&mut session).await, 128 + libc::SIGINT);
     assert_eq!(written_output(session.stdout.as_ref().unwrap()), b"");

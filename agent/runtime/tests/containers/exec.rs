@@ -19,6 +19,17 @@ fn commands(id: &str) -> Vec<String> {
     commands
 }
 
+/// Waits until the result of [`commands`] meets a condition.
+async fn wait_for_commands(id: &str, condition: impl Fn(&[String]) -> bool) {
+    let met = async {
+        while !condition(&commands(id)) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let waited = tokio::time::timeout(LONG, met).await;
+    assert!(waited.is_ok(), "{:?}", commands(id));
+}
+
 async fn wait(session: &mut ExecSession) -> i32 {
     tokio::time::timeout(LONG, session.wait())
         .await
@@ -50,13 +61,7 @@ async fn a_session_ends_with_its_first_process_and_others_live_on() {
     assert_eq!(output, b"begin\nend\n");
     drop(session);
     // The shell's child has the shell's command until it has started its own.
-    tokio::time::timeout(LONG, async {
-        while commands(&id) != ["sleep 2000"] {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await
-    .unwrap_or_else(|_| panic!("{:?}", commands(&id)));
+    wait_for_commands(&id, |all| all == ["sleep 2000"]).await;
     world.clean(&id).await;
 }
 
@@ -68,13 +73,7 @@ async fn a_signal_reaches_all_processes_of_the_group() {
     let mut session = world.exec(&id, script, ExecSpec::default()).await;
     read_until(&mut session, "ready").await;
     // A signal before the child's start would reach only the shell.
-    tokio::time::timeout(LONG, async {
-        while !commands(&id).iter().any(|command| command == "sleep 2000") {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await
-    .unwrap_or_else(|_| panic!("{:?}", commands(&id)));
+    wait_for_commands(&id, |all| all.iter().any(|command| command == "sleep 2000")).await;
     session.control().signal(libc::SIGINT).unwrap();
     assert_eq!(wait(&mut session).await, 128 + libc::SIGINT);
     assert_eq!(written_output(session.stdout.as_ref().unwrap()), b"");
@@ -91,9 +90,7 @@ async fn the_end_of_a_session_kills_all_that_it_has_started() {
     for is_killed in [true, false] {
         let mut session = world.exec(&id, script, ExecSpec::default()).await;
         read_until(&mut session, "ready").await;
-        while commands(&id).len() < 5 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait_for_commands(&id, |all| all.len() >= 5).await;
         if is_killed {
             session.kill();
             assert_eq!(wait(&mut session).await, 128 + libc::SIGKILL);
@@ -101,13 +98,7 @@ async fn the_end_of_a_session_kills_all_that_it_has_started() {
             // Has the same effect as the end of the daemon.
             drop(session);
         }
-        let all_ended = async {
-            while !commands(&id).is_empty() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let ended = tokio::time::timeout(LONG, all_ended).await;
-        assert!(ended.is_ok(), "{:?}", commands(&id));
+        wait_for_commands(&id, <[String]>::is_empty).await;
     }
     world.clean(&id).await;
 }

@@ -3,6 +3,8 @@
 //! When the clocks go forward, a fixed time in the gap is due right after it. When they go back, a fixed time is due
 //! once, and a pattern such as `*/5` keeps its interval.
 
+mod spelling;
+
 use super::Timestamp;
 use crate::wire::Proto;
 use croner::Cron;
@@ -14,12 +16,6 @@ use std::fmt;
 
 /// Longest expression, bytes.
 const CRON_BYTES_MAX: usize = 256;
-/// Names of the weekdays, from 0.
-const WEEKDAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
-/// Names of the months, from 1.
-const MONTHS: [&str; 12] = [
-    "JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC",
-];
 
 /// Times at which something is due.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
@@ -111,7 +107,7 @@ impl Schedule {
             .year(Year::Disallowed)
             .sloppy_ranges(true)
             .build()
-            .parse(&respell(&self.cron))
+            .parse(&spelling::respell(&self.cron))
             .map_err(|error| refuse(error.to_string().trim_end_matches('.').to_owned()))?;
         let zone = match self.time_zone.as_str() {
             "" => TimeZone::UTC,
@@ -121,30 +117,6 @@ impl Schedule {
         };
         Ok((cron, zone))
     }
-}
-
-/// Rewrites two spellings that stored schedules may have, and that the parser refuses: empty entries of a list, and names
-/// in any field. Such a schedule would otherwise never be due again.
-fn respell(cron: &str) -> String {
-    if cron.trim_start().starts_with('@') {
-        return cron.to_owned();
-    }
-    let fields: Vec<String> = cron.split_whitespace().map(without_empty_entries).collect();
-    // Sunday is 7 at the end of a range.
-    let mut respelled = fields.join(" ").to_ascii_uppercase().replace("-SUN", "-7");
-    for (number, name) in (0..).zip(WEEKDAYS).chain((1..).zip(MONTHS)) {
-        respelled = respelled.replace(name, &number.to_string());
-    }
-    respelled
-}
-
-/// Returns a field without the empty entries of its list. A field without any other stays, so that it is refused.
-fn without_empty_entries(field: &str) -> String {
-    let entries: Vec<&str> = field.split(',').filter(|entry| !entry.is_empty()).collect();
-    if entries.is_empty() {
-        return field.to_owned();
-    }
-    entries.join(",")
 }
 
 fn whole_second(at: Timestamp, zone: TimeZone) -> Option<ZonedDateTime> {
@@ -215,6 +187,12 @@ mod tests {
             ("0 3 * * sat-sun", "2027-01-09T03:00:00Z"),
             ("0 3 * feb friL", "2027-02-26T03:00:00Z"),
             ("0 3 mon * *", "2027-02-01T03:00:00Z"),
+            ("0 3 15W5 * *", "2027-01-15T03:00:00Z"),
+            ("0 3 * * 5#2L", "2027-01-29T03:00:00Z"),
+            ("0 3 * * 1,L", "2027-01-11T03:00:00Z"),
+            ("0 3 1 * L", "2027-02-01T03:00:00Z"),
+            ("0 3 , * 1", "2027-01-11T03:00:00Z"),
+            ("0 3 L * *", "2027-01-31T03:00:00Z"),
             ("@monthly", "2027-02-01T00:00:00Z"),
         ] {
             let schedule = Schedule::new(cron, "").unwrap();
@@ -227,6 +205,7 @@ mod tests {
         let error = |cron, zone| Schedule::new(cron, zone).unwrap_err().to_string();
         assert!(error("0 25 * * *", "").contains("is no schedule"));
         assert!(error("0 0 , * * *", "").contains("is no schedule"));
+        assert!(error("0 0 * * L", "").contains("is no schedule"));
         assert!(error("daily", "").contains("is no schedule"));
         assert!(error("0 0 30 2 *", "").contains("never due"));
         assert!(error("@daily", "Europe/Bonn").contains("is no time zone"));

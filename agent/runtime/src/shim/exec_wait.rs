@@ -5,7 +5,7 @@ use crate::container_dir::{ContainerDir, RUNNING, RunningRecord};
 use crate::process::started_by;
 use crate::shim_protocol::{DETACH, KILL_ALL};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
@@ -43,7 +43,7 @@ impl ExecProcess {
         // Fails if the daemon has ended.
         let _ = result.write_all(&[u8::try_from(code).unwrap_or(u8::MAX)]);
         // The container can't end while its reaper is a zombie.
-        while waitpid(Pid::from_raw(self.reaper), None) == Err(nix::Error::EINTR) {}
+        while self.wait_for_reaper(WaitPidFlag::empty()) == Err(nix::Error::EINTR) {}
     }
 
     /// Waits for the program. Kills it with all that it has started if the daemon asks for that, or ends.
@@ -100,7 +100,7 @@ impl ExecProcess {
 
     /// Returns the exit code of the reaper if that has ended. A reaper that was killed takes its processes with it.
     fn reapers_code(&self) -> Option<i32> {
-        match waitpid(Pid::from_raw(self.reaper), Some(WaitPidFlag::WNOHANG)) {
+        match self.wait_for_reaper(WaitPidFlag::WNOHANG) {
             Ok(WaitStatus::Exited(_, code)) => Some(code),
             Ok(WaitStatus::Signaled(_, signal, _)) => {
                 self.kill_session();
@@ -111,20 +111,28 @@ impl ExecProcess {
         }
     }
 
+    /// Waits for the reaper's end, and continues the reaper whenever it is stopped. It can't block the SIGSTOP of a
+    /// `kill -STOP -1` in the container, and would then never report the program's end.
+    fn wait_for_reaper(&self, flags: WaitPidFlag) -> nix::Result<WaitStatus> {
+        let reaper = Pid::from_raw(self.reaper);
+        loop {
+            match waitpid(reaper, Some(flags | WaitPidFlag::WUNTRACED))? {
+                WaitStatus::Stopped(..) => kill(reaper, Signal::SIGCONT)?,
+                status => return Ok(status),
+            }
+        }
+    }
+
     /// Kills the descendants of the reaper until it has reaped them and ends, and returns its exit code.
     fn kill_all(&self) -> i32 {
         let cgroups = self.cgroups();
         let mut backoff = KILL_BACKOFF;
         loop {
             for process in started_by(self.reaper, &cgroup::processes(&cgroups)) {
-                // The program may have stopped its parent.
-                let signal = if process.pid == self.reaper {
-                    libc::SIGCONT
-                } else {
-                    libc::SIGKILL
-                };
-                // Fails if the process has ended.
-                let _ = process.signal(signal);
+                if process.pid != self.reaper {
+                    // Fails if the process has ended.
+                    let _ = process.signal(libc::SIGKILL);
+                }
             }
             sleep(backoff.advance());
             if let Some(code) = self.reapers_code() {

@@ -82,6 +82,16 @@ async fn a_signal_reaches_all_processes_of_the_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_has_stopped_its_parent_ends_with_its_exit_code() {
+    let world = World::new();
+    let id = world.run("sleep 1000").await;
+    let script = "kill -STOP $PPID; exit 7";
+    let mut session = world.exec(&id, script, ExecSpec::default()).await;
+    assert_eq!(wait(&mut session).await, 7);
+    world.clean(&id).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_session_kills_all_that_it_has_started() {
     let world = World::new();
     let id = world.run("sleep 1000").await;

@@ -146,10 +146,15 @@ mod long {
 
     /// Waits until a manager has stored that it reported a lost quorum, which it does after the receiver's answer.
     fn wait_until_remembered(lab: &Lab) -> Result<()> {
-        let test = "test -s /var/lib/clusterd/raft/quorum-alerts";
         wait_for("the report is stored", LIMIT, || {
-            Ok((1..=2).any(|number| Shell(lab.node(number)).ok(test).is_ok()))
+            Ok((1..=2).any(|number| has_reported(lab, number)))
         })
+    }
+
+    fn has_reported(lab: &Lab, number: usize) -> bool {
+        Shell(lab.node(number))
+            .ok("test -s /var/lib/clusterd/raft/quorum-alerts")
+            .is_ok()
     }
 
     #[test]
@@ -199,7 +204,9 @@ mod long {
             let first = &hook.requests("json")[0];
             contains(&first.body, &["reaches 2 of 4 managers", "node3", "node4"])?;
             wait_until_remembered(lab)?;
-            for number in [1, 2] {
+            // The other one would take over if it outlived the reporter.
+            let reporter_last = if has_reported(lab, 1) { [2, 1] } else { [1, 2] };
+            for number in reporter_last {
                 lab.node(number).kill()?;
             }
             for number in [1, 2] {

@@ -65,10 +65,11 @@ fn set_up(node: Shell<'_>, storage: &S3Server) -> Result<()> {
 }
 
 fn builds_that_need_too_much_fail_clearly(node: Shell<'_>) -> Result<()> {
-    // Each worker is smaller than the database.
+    // Each worker is smaller than the database. The first one that is killed ends the others.
+    let worker = "python -c 'import time; data = bytes([1]) * 10**7; time.sleep(60)' || kill 0";
     build_with(
         node,
-        "seq 100 | xargs -P 100 -n 1 python -c 'import time; data = b\"x\" * 10**7; time.sleep(60)'",
+        &format!("seq 100 | xargs -P 100 -n 1 sh -c \"{worker}\""),
     )?;
     node.fails(DEPLOY, "ran out of memory")?;
     build_with(node, "cat /dev/zero >/cache/endless")?;

@@ -164,12 +164,10 @@ async fn answer(
         Query::Metrics => return send(&mut stream, &proxy.metrics()).await,
         Query::FailingRoutes => return send(&mut stream, &proxy.failing_routes().await).await,
         Query::Records { after } => {
-            let mut records = proxy.records(after.saturating_sub(1));
-            match records.is_empty() {
-                true => records = proxy.records(0),
-                false => records.retain(|record| record.number > after),
-            }
-            return send(&mut stream, &records).await;
+            // Visitors would wait if a thread that serves them encoded thousands of records.
+            let encode = move || serde_json::to_vec(&records_after(&proxy, after));
+            let encoded = support::task::spawn_blocking(encode).await??;
+            return send_bytes(&mut stream, &encoded).await;
         }
         Query::Finish => proxy.finish_retired(FINISH_MAX).await,
         Query::FinishBackend { id, limit } => {
@@ -182,8 +180,22 @@ async fn answer(
     send(&mut stream, &status).await
 }
 
+/// Returns the answer for [`ProxyClient::records`].
+fn records_after(proxy: &Proxy, after: u64) -> Vec<Record> {
+    let mut records = proxy.records(after.saturating_sub(1));
+    if records.is_empty() {
+        return proxy.records(0);
+    }
+    records.retain(|record| record.number > after);
+    records
+}
+
 async fn send(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
-    stream.write_all(&serde_json::to_vec(message)?).await?;
+    send_bytes(stream, &serde_json::to_vec(message)?).await
+}
+
+async fn send_bytes(stream: &mut UnixStream, message: &[u8]) -> io::Result<()> {
+    stream.write_all(message).await?;
     stream.shutdown().await
 }
 

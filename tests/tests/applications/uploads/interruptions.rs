@@ -46,7 +46,12 @@ fn the_same_request_gets_its_result_after_a_lost_connection_and_two_lost_leaders
             .find(|node| row.contains(node.0.name()))
             .expect("a leader");
         leader.0.kill()?;
-        first.prints_soon(
+        // The restarted node1 may have been elected again.
+        let survivor = nodes
+            .into_iter()
+            .find(|node| node.0.name() != leader.0.name())
+            .expect("three nodes");
+        survivor.prints_soon(
             &format!("c node ls | grep -w leader | grep -v {}", leader.0.name()),
             "leader",
         )?;

@@ -12,7 +12,7 @@ TRIPLE := $(patsubst amd64,x86_64,$(patsubst arm64,aarch64,$(ARCH)))-unknown-lin
 RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # One step of the release build needs up to 2.5 GiB, so a machine with little memory runs fewer at a time.
 JOBS ?= $(shell awk -v most=$$(nproc) '/^MemTotal/ { n = int($$2 / 2500000); print (n < 1 ? 1 : n > most ? most : n) }' /proc/meminfo)
-build packages macos bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
+build packages macos test-apps bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
 # Incremental compilation makes a first build slower, so those who only look get none.
 demo tour: export CARGO_INCREMENTAL ?= 0
 # The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.
@@ -68,9 +68,11 @@ test-lab: ## Run the other lab tests (root); FILTER=text chooses among all lab t
 
 test-apps: ## Take the applications in docs/examples through good and bad releases (root); FILTER=text chooses, PROGRAMS=DIR tests another build
 	@tests/setup/deps demo
-	@tests/setup/programs --bin=apps
+	@tests/images/build
 	@tests/images/build-apps
-	$(OUT)/debug/apps $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
+# The visitors' waits are judged, so the cluster and the visitors are optimised.
+	$(CARGO) build --release -p clusterd -p clusterctl -p cluster-lab -p cluster-apps $(addprefix --bin ,clusterd clusterctl lab apps)
+	$(OUT)/release/apps $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
 
 compare: ## Run Compose projects under Docker and here, and record Docker's answers (root); FILTER=text chooses, PROGRAMS=DIR tests another build, RECORDED=1 skips Docker
 	@tests/setup/deps compare

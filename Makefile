@@ -70,7 +70,7 @@ test-apps: ## Take the applications in docs/examples through good and bad releas
 	@tests/setup/deps demo
 	@tests/images/build
 	@tests/images/build-apps
-# The visitors' waits are judged, so the cluster and the visitors are optimised.
+# This test limits response times, so the programs and the test's HTTP client use the release build.
 	$(CARGO) build --release -p clusterd -p clusterctl -p cluster-lab -p cluster-apps $(addprefix --bin ,clusterd clusterctl lab apps)
 	$(OUT)/release/apps $(if $(PROGRAMS),--bin-dir $(PROGRAMS)) $(FILTER)
 

@@ -19,7 +19,6 @@ use scheduler::releases::steps;
 use scheduler::releases::steps::Step;
 use scheduler::volumes::backups::writers;
 use scheduler::volumes::observe;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Longest wait for the report that a task has ended during a backup.
@@ -98,21 +97,17 @@ async fn fetch(leader: &Leader, state: &State, release: &Release, name: &str) ->
     }
 }
 
-/// Lets one of the nodes that have run a service fetch the image of `spec`. The others copy it from there.
+/// Lets one of a service's nodes fetch the image of `spec`. The others copy it from there.
 pub(super) async fn fetch_for(
     leader: &Leader,
     state: &State,
     service: &Service,
     spec: &ServiceSpec,
 ) -> Outcome {
-    // The last task of a job has ended.
-    let tasks = state
-        .tasks_of_service(service.id)
-        .filter(|task| spec.job || state.is_ready(task));
-    let nodes = BTreeSet::from_iter(tasks.filter_map(|task| task.node));
-    let (container, mut outcome) = (&spec.template.container, Ok(()));
-    let nodes = nodes.iter().filter_map(|id| state.nodes().get(id));
-    for node in nodes.filter(|it| it.description.level >= api::model::LEVEL_0_4) {
+    let container = &spec.template.container;
+    let mut outcome = Ok(());
+    let nodes = steps::fetching_nodes(state, service).into_iter();
+    for node in nodes.filter(|node| node.description.level >= api::model::LEVEL_0_4) {
         let pull = (container.pull_policy, spec.registry_auth.as_ref());
         outcome = pull_image(leader, node, container, pull)
             .await

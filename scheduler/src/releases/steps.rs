@@ -1,9 +1,11 @@
 //! The steps of a release that need work by the leader.
 
 use api::model::{
-    Command, Release, ReleasePhase, ReleaseResult, RollbackStep, Route, Service, ServiceSpec, Task,
+    Availability, Command, Node, NodeId, NodeState, Release, ReleasePhase, ReleaseResult,
+    RollbackStep, Route, Service, ServiceSpec, Task,
 };
 use api::state::State;
+use std::collections::BTreeSet;
 
 /// Work for a release. A step can be repeated, so a new leader begins it again.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +63,34 @@ pub fn next(release: &Release) -> Option<Step> {
                 .or((!release.returns_data()).then_some(Step::Switch))
         }
     }
+}
+
+/// Returns the nodes that are asked in turn to fetch a service's next image: those that run it, or else those that could.
+///
+/// A service may have no task for a moment, as after a reboot. If no node were asked then, a release without its image
+/// would go on, and run its migration.
+#[must_use]
+pub fn fetching_nodes<'a>(state: &'a State, service: &Service) -> Vec<&'a Node> {
+    // The last task of a job has ended.
+    let running: BTreeSet<NodeId> = state
+        .tasks_of_service(service.id)
+        .filter(|task| service.spec.job || state.is_ready(task))
+        .filter_map(|task| task.node)
+        .collect();
+    let nodes = state.nodes().values().map(AsRef::as_ref);
+    if running.is_empty() {
+        nodes
+            .filter(|node| node.status.state != NodeState::Down && could_run(node, service))
+            .collect()
+    } else {
+        nodes.filter(|node| running.contains(&node.id)).collect()
+    }
+}
+
+fn could_run(node: &Node, service: &Service) -> bool {
+    node.spec.availability == Availability::Active
+        && !node.spec.witness
+        && crate::meets_constraints(node, service)
 }
 
 /// Returns true for a rollback that has failed to return the data of an automatic update.

@@ -195,3 +195,22 @@ fn a_crash_loop_keeps_its_first_failure_and_counts_its_restarts() {
     assert!(is_kept(&ids[0]) && !is_kept(&ids[1]) && !is_kept(&earlier));
     assert_eq!(cluster.slot(service, 1).restarts, 31);
 }
+
+#[test]
+fn a_node_fetches_the_next_image_of_a_service_whose_task_has_just_ended() {
+    let mut cluster = TestCluster::with_current_nodes(3);
+    let service = cluster.service(1, 1, |_| {});
+    cluster.settle();
+    let fetching = |cluster: &TestCluster| -> Vec<NodeId> {
+        let state = &cluster.state;
+        let nodes = crate::releases::steps::fetching_nodes(state, &state.services()[&service]);
+        nodes.iter().map(|node| node.id).collect()
+    };
+    assert_eq!(fetching(&cluster), [NodeId(1)]);
+
+    let task = cluster.slot(service, 1);
+    end(&mut cluster, task.id, TaskState::Failed, true);
+    cluster.set_node(NodeId(1), NodeState::Unknown);
+    cluster.set_node(NodeId(2), NodeState::Down);
+    assert_eq!(fetching(&cluster), [NodeId(1), NodeId(3)]);
+}

@@ -106,7 +106,10 @@ impl State {
             data.is_writable_data()
                 && data.source != MountSource::Anonymous
                 && !mounts(service, data)
-                && self.services.values().any(|other| mounts(other, data))
+                && self.services.values().any(|other| {
+                    // A service that has not changed since the revision has shared the data with it.
+                    other.template_revision > proven.template_revision && mounts(other, data)
+                })
         };
         let (mut networks, mut files) = (template.networks.iter(), template.payloads.iter());
         (networks.all(|on| self.networks.contains_key(&on.network))

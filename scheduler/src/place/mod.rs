@@ -8,6 +8,7 @@ mod claims;
 mod data_files;
 mod filters;
 mod generic;
+mod handovers;
 mod needs;
 mod prefetch;
 mod promises;

@@ -148,12 +148,8 @@ impl<'a> Needs<'a> {
     /// With `outgoing`, the checks are for the time after that task's end.
     pub fn set_slot(&mut self, placer: &Placer<'_, 'a>, slot: u32, outgoing: Option<Outgoing<'a>>) {
         self.outgoing = outgoing;
-        // Two services that swap their volumes would wait for each other.
-        self.busy = match outgoing.is_some_and(|outgoing| placer.volumes.is_leaving(outgoing.task))
-        {
-            true => Vec::new(),
-            false => placer.volumes.busy_nodes(&self.family, slot),
-        };
+        let ending = outgoing.map(|outgoing| outgoing.task);
+        self.busy = placer.volumes.busy_nodes(&self.family, slot, ending);
     }
 
     fn outgoing_on(&self, node: u32) -> Option<&'a Task> {

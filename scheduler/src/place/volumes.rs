@@ -1,10 +1,9 @@
 //! The cluster's volumes during a pass, with the tasks that have a node and have not started yet.
 
+use super::handovers::Handovers;
 use crate::companions;
 use crate::view::ClusterView;
-use crate::volumes::{
-    Data, Demand, Observed, SlotRef, has_data, is_giving_up, last_users, note_use, unnamed,
-};
+use crate::volumes::{Data, Demand, Observed, SlotRef, has_data, last_users, note_use, unnamed};
 use api::model::{
     ClusterVolume, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState, Timestamp,
     VolumeUser, data_title,
@@ -22,8 +21,7 @@ pub(super) struct Volumes<'a> {
     pub demand: Demand<'a>,
     /// Services that use the network interfaces of another one, by that one's name. They share its node.
     companions: BTreeMap<&'a str, Vec<&'a Service>>,
-    /// Tasks that still write to a volume although their service no longer mounts it.
-    leaving: BTreeMap<String, Vec<&'a Task>>,
+    handovers: Handovers<'a>,
     /// Nodes that report files of a slot, such as volumes without a name.
     slots: BTreeMap<(ServiceId, u32), Vec<LastUse>>,
     /// Node on which a user has restored an anonymous volume, by the name of its slot.
@@ -38,7 +36,7 @@ impl<'a> Volumes<'a> {
             known: observed.volumes,
             demand: observed.demand,
             companions: companions::by_host(state),
-            leaving: BTreeMap::new(),
+            handovers: Handovers::none(state),
             slots: BTreeMap::new(),
             restored: BTreeMap::new(),
         };
@@ -64,27 +62,8 @@ impl<'a> Volumes<'a> {
                 }
             }
         }
-        if volumes.known.is_empty() {
-            return volumes;
-        }
-        let outdated = view.services().flat_map(|service| {
-            let is_removed = state.removed_stack(service.service).is_some();
-            service
-                .tasks
-                .iter()
-                .filter(move |on| is_removed || !on.is_current)
-                .map(|on| on.task)
-        });
-        for task in outdated.chain(view.ownerless.iter().copied()) {
-            let slot = SlotRef::of_task(state, task).filter(|_| !task.status.state.is_ended());
-            for data in slot.into_iter().flat_map(SlotRef::data) {
-                let mut services = volumes.demand.services(&data.name).iter();
-                let is_kept = services
-                    .any(|it| it.id == task.service && !is_giving_up(state, it, &data.name));
-                if !data.mount.read_only && !is_kept {
-                    volumes.leaving.entry(data.name).or_default().push(task);
-                }
-            }
+        if !volumes.known.is_empty() {
+            volumes.handovers = Handovers::new(view, &volumes.demand);
         }
         volumes
     }
@@ -101,14 +80,6 @@ impl<'a> Volumes<'a> {
         for data in slot.data() {
             note_use(&mut self.known, &data.name, slot.name(), node, user);
         }
-    }
-
-    /// Returns true if a task writes to a volume that its service no longer mounts.
-    pub fn is_leaving(&self, task: &Task) -> bool {
-        self.leaving
-            .values()
-            .flatten()
-            .any(|other| other.id == task.id)
     }
 
     /// Returns the nodes that report files of a slot's earlier tasks, those with the newest files first.
@@ -142,7 +113,14 @@ impl<'a> Volumes<'a> {
     }
 
     /// Returns the nodes on which a slot can't use its data yet, each with the reason.
-    pub fn busy_nodes(&self, family: &[&'a Service], slot: u32) -> Vec<(NodeId, String)> {
+    ///
+    /// With `outgoing`, the answer is for the time after that task's end.
+    pub fn busy_nodes(
+        &self,
+        family: &[&'a Service],
+        slot: u32,
+        outgoing: Option<&Task>,
+    ) -> Vec<(NodeId, String)> {
         let mut busy = Vec::new();
         for Data { name, .. } in family
             .iter()
@@ -170,12 +148,9 @@ impl<'a> Volumes<'a> {
                     .filter(|copy| volume.is_closed_on(copy.node));
                 busy.extend(closed.map(|copy| (copy.node, format!("moving volume {name}"))));
             }
-            for task in self.leaving.get(&name).into_iter().flatten() {
-                let reason = format!("still running {} with {}", task.name(), data_title(&name));
-                busy.extend(task.node.map(|node| (node, reason)));
-            }
         }
         for service in family {
+            busy.extend(self.handovers.busy_nodes(service, slot, outgoing));
             busy.extend(super::data_files::busy_nodes(self.state, service));
         }
         busy

@@ -11,6 +11,7 @@ mod data_files;
 mod dependencies;
 mod devices;
 mod global;
+mod handovers;
 mod history;
 mod large;
 mod leases;

@@ -37,7 +37,7 @@ fn image(cluster: &TestCluster, task: &Task) -> String {
 }
 
 /// Ends a task, as its node reports it.
-fn end(cluster: &mut TestCluster, task: &Task, state: TaskState) {
+pub(super) fn end(cluster: &mut TestCluster, task: &Task, state: TaskState) {
     let ready_ms = task.status.state == TaskState::Running;
     let status = TaskStatus {
         state,
@@ -51,7 +51,7 @@ fn end(cluster: &mut TestCluster, task: &Task, state: TaskState) {
 
 /// Lets time pass. Nodes reject the image `missing`, `crashes` ends at once, `refuses` too but changes no file, and `brief` soon after it is ready. Returns the
 /// images of the containers that were started.
-fn play(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
+pub(super) fn play(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
     let mut started = Vec::new();
     for _ in 0..seconds * 4 {
         cluster.now = cluster.now.plus_ms(250);

@@ -1,0 +1,96 @@
+//! A service that takes a volume over waits for the task that gives it up. One that shares the volume doesn't.
+
+use super::cluster::TestCluster;
+use super::revisions::{end, play};
+use super::volumes::with;
+use api::model::*;
+
+const FIRST: ServiceId = ServiceId(1);
+const SECOND: ServiceId = ServiceId(2);
+
+/// Returns a cluster of one node, on which one service for each of the volumes has run for a minute.
+fn running<const N: usize>(volumes: [&'static str; N]) -> TestCluster {
+    let mut cluster = TestCluster::with_current_nodes(1);
+    for (number, name) in (1..).zip(volumes) {
+        cluster.service(number, 1, with([name]));
+    }
+    play(&mut cluster, 60);
+    cluster
+}
+
+/// Gives a service another volume, in an update whose image no node can get.
+fn fail_to_leave(cluster: &mut TestCluster, service: ServiceId) {
+    cluster.update(service, |spec| {
+        with(["other"])(spec);
+        spec.template.container.image = "missing".into();
+    });
+    play(cluster, 60);
+}
+
+fn ready_task(cluster: &TestCluster, service: ServiceId) -> Option<Task> {
+    cluster.live(service).into_iter().find(Task::is_ready)
+}
+
+fn crash(cluster: &mut TestCluster, service: ServiceId) {
+    let task = ready_task(cluster, service).unwrap();
+    end(cluster, &task, TaskState::Failed);
+    play(cluster, 60);
+}
+
+fn is_updated(cluster: &TestCluster, service: ServiceId) -> bool {
+    let state = &cluster.state;
+    ready_task(cluster, service)
+        .is_some_and(|task| state.is_current(&state.services()[&service], &task))
+}
+
+#[test]
+fn a_service_that_shares_a_volume_restarts_and_updates_while_another_fails_to_leave_it() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    crash(&mut cluster, FIRST);
+    assert!(ready_task(&cluster, FIRST).is_some());
+
+    cluster.update(FIRST, |spec| spec.template.force += 1);
+    play(&mut cluster, 60);
+    assert!(is_updated(&cluster, FIRST));
+}
+
+#[test]
+fn a_service_that_fails_to_leave_a_shared_volume_restarts_with_it() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    crash(&mut cluster, SECOND);
+    assert!(ready_task(&cluster, SECOND).is_some());
+}
+
+#[test]
+fn a_service_that_gets_a_volume_keeps_its_old_task_until_the_last_writer_has_ended() {
+    let mut cluster = running(["own", "data"]);
+    let old = ready_task(&cluster, FIRST).unwrap();
+    fail_to_leave(&mut cluster, SECOND);
+    cluster.update(FIRST, with(["data"]));
+    play(&mut cluster, 60);
+    assert_eq!(ready_task(&cluster, FIRST).unwrap().id, old.id);
+    let live = cluster.live(FIRST);
+    let waiting = live.iter().find(|task| task.node.is_none()).unwrap();
+    assert_eq!(
+        waiting.status.message.to_string(),
+        "waits for node1, which is still running svc2.1 with volume data, \
+         until the update of svc2 is finished or rolled back"
+    );
+
+    // The volume has a new writer, so the earlier one must not return to it.
+    crash(&mut cluster, SECOND);
+    assert!(is_updated(&cluster, FIRST));
+    assert!(ready_task(&cluster, SECOND).is_none());
+}
+
+#[test]
+fn services_pass_their_volumes_on_in_a_circle() {
+    let mut cluster = running(["a", "b", "c"]);
+    for (number, name) in (1..).zip(["b", "c", "a"]) {
+        cluster.update(ServiceId(number), with([name]));
+    }
+    play(&mut cluster, 60);
+    assert!((1..=3).all(|number| is_updated(&cluster, ServiceId(number))));
+}

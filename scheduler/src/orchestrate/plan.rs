@@ -67,7 +67,16 @@ pub(crate) struct TaskRequest<'a> {
     pub not_before: Timestamp,
 }
 
-impl TaskRequest<'_> {
+impl<'a> TaskRequest<'a> {
+    /// Returns the task that waits for a node, if it is to replace a ready one that may stay where it is.
+    pub fn pending_successor(&self) -> Option<&'a Task> {
+        let outgoing = self.replaces?;
+        if outgoing.must_leave {
+            return None;
+        }
+        self.pending
+    }
+
     /// Exchanges the revision with its alternative. Returns false if there is none.
     pub fn swap(&mut self) -> bool {
         let other = self.alternative.as_mut();

@@ -179,6 +179,11 @@ impl<'a> RollingUpdate<'a> {
         !self.outdated.is_empty()
     }
 
+    /// Returns true if a pass has given nodes to as many tasks as may be updated at the same time.
+    pub fn is_exhausted_by(&self, placed: Placed) -> bool {
+        placed.count >= self.parallelism
+    }
+
     /// Returns the requests for the successors whose turn has come.
     pub fn next_to_replace(mut self, placed: Placed) -> Vec<TaskRequest<'a>> {
         let busy = self.in_progress.saturating_add(placed.count);

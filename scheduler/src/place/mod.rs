@@ -149,6 +149,15 @@ impl<'v, 'a> Placer<'v, 'a> {
             batch,
         };
         for request in plan.requests {
+            // Several successors may have waited for the same node. Once it suits, they take turns again.
+            if let Some(pending) = request.pending_successor()
+                && plan.update.is_exhausted_by(run.placed)
+            {
+                let removal = [Op::RemoveTask(pending.id)];
+                run.batch
+                    .add_together(removal.into_iter(), request.not_before);
+                continue;
+            }
             self.serve(&mut run, request);
         }
         for request in plan.update.next_to_replace(run.placed) {

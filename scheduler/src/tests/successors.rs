@@ -409,3 +409,27 @@ fn an_update_moves_no_task_across_a_broken_network_path() {
         assert_eq!(cluster.nodes_of(web), [expected_node]);
     }
 }
+
+#[test]
+fn successors_that_have_waited_for_the_same_node_take_turns() {
+    let mut cluster = TestCluster::with_current_nodes(1);
+    let service = cluster.service(1, 2, |spec| spec.update.parallelism = 2);
+    cluster.settle();
+    cluster.update(service, |spec| {
+        spec.template.placement.constraints = vec!["node.labels.disk==ssd".parse().unwrap()];
+    });
+    cluster.settle();
+    assert_eq!(cluster.live(service).len(), 4);
+
+    cluster.update(service, |spec| spec.update.parallelism = 1);
+    cluster.update_node(NodeId(1), |spec| {
+        spec.labels.insert("disk".into(), "ssd".into());
+    });
+    for _ in 0..10 {
+        cluster.pass();
+        assert!(!ready(&cluster, service).is_empty());
+        cluster.run_nodes();
+    }
+    cluster.settle();
+    assert!(is_updated(&cluster, service));
+}

@@ -70,7 +70,7 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         let mut tasks = state.tasks_of_service(of.id);
         tasks.any(|task| counts(task) && task.template_revision == of.template_revision)
     };
-    if has_new_task(service) {
+    if has_passed_dependencies(state, service) {
         return None;
     }
     // A configuration that some replica has kept must stay able to replace its tasks, whatever becomes of the others.
@@ -111,6 +111,21 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         }
     }
     None
+}
+
+/// Returns true if a service has started a task with its current configuration. An update that is resumed waits again, unless
+/// such a task still runs: the dependencies may be changing now.
+fn has_passed_dependencies(state: &State, service: &Service) -> bool {
+    let open = service
+        .update
+        .as_ref()
+        .filter(|update| !update.state.has_ended());
+    let since = open.map(|update| update.started_at).unwrap_or_default();
+    state.tasks_of_service(service.id).any(|task| {
+        counts(task)
+            && task.template_revision == service.template_revision
+            && (is_live(task) || task.meta.updated_at >= since)
+    })
 }
 
 /// Returns true if a client may reach a task with an earlier configuration. The two sides of a group don't reach each other.

@@ -63,6 +63,8 @@ fn services<'a>(target: &Target<'a>, parts: &Parts) -> Vec<&'a Service> {
 struct Drawbacks {
     /// The source of a move stays for as long as its target is down.
     has_transient_copy: bool,
+    /// Other replicas use the node's copy of a volume that is restored too.
+    has_separate_copy: bool,
     lacks_other_data: bool,
     cannot_run_services: bool,
     cannot_replay: bool,
@@ -103,6 +105,9 @@ fn best_free_node(
         .filter(|node| target.copy_on(target.name, node.id).is_none())
         .min_by_key(|node| Drawbacks {
             has_transient_copy: has_transient_copy(target, parts, node.id),
+            has_separate_copy: parts.keys().any(|name| {
+                target.copies(name).len() > 1 && target.copy_on(name, node.id).is_some()
+            }),
             lacks_other_data: !data_nodes.contains(&node.id),
             cannot_run_services: restores::obstacle(state, services, node).is_some(),
             cannot_replay: needs_replay && check_archives(state, [node.id]).is_err(),

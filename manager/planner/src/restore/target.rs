@@ -160,16 +160,8 @@ impl<'a> Target<'a> {
             )));
         };
 
-        // The slots of a lost node must not take over the copy of others.
-        if let Some(other) = on_node
-            && other.name != meant.name
-            && let Some(volume) = self.observed.volumes.get(self.origin)
-            && volume.slots_on(meant.copy.node).next().is_some()
-        {
-            return Err(Refusal::first(format!(
-                "node {} has the copy of {}, and can't have that of {} too; choose another node",
-                other.copy.hostname, other.name, meant.name
-            )));
+        if let Some(other) = on_node {
+            self.check_separate(self.origin, meant, other)?;
         }
         let copy = if self.copy.is_empty() {
             &meant.name
@@ -202,7 +194,7 @@ impl<'a> Target<'a> {
         for (name, data) in parts {
             let mut volume = self.idle_volume(name, &to)?;
             let mut restore = data.begin(id, CopyId(ids()), to.id, self.owner);
-            restore.from = self.replaced_node(name, from, to.id);
+            restore.from = self.replaced_node(name, from, to.id)?;
             volume.last_restore = Some(restore);
             volumes.push(volume);
         }
@@ -210,14 +202,45 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the node on which one of the restored volumes loses its copy.
-    fn replaced_node(&self, name: &str, from: Option<NodeId>, to: NodeId) -> Option<NodeId> {
+    fn replaced_node(
+        &self,
+        name: &str,
+        from: Option<NodeId>,
+        to: NodeId,
+    ) -> Result<Option<NodeId>, Refusal> {
         if let [only] = &self.copies(name)[..] {
-            return Some(only.copy.node);
+            return Ok(Some(only.copy.node));
         }
-        let found = self
-            .copy_on(name, to)
-            .or_else(|| self.copy_on(name, from?))?;
-        Some(found.copy.node)
+        let on_source = from.and_then(|from| self.copy_on(name, from));
+        let on_target = self.copy_on(name, to);
+        if let Some((meant, other)) = on_source.as_ref().zip(on_target.as_ref()) {
+            self.check_separate(name, meant, other)?;
+        }
+        Ok(on_target.or(on_source).map(|named| named.copy.node))
+    }
+
+    /// Refuses to restore the copy `meant` of a volume on the node of an `other` one: its slots must not take over that copy.
+    fn check_separate(
+        &self,
+        name: &str,
+        meant: &NamedCopy<'_>,
+        other: &NamedCopy<'_>,
+    ) -> Result<(), Refusal> {
+        let volume = self.observed.volumes.get(name);
+        let has_slots =
+            volume.is_some_and(|volume| volume.slots_on(meant.copy.node).next().is_some());
+        if other.name == meant.name || !has_slots {
+            return Ok(());
+        }
+        let part = if name == self.origin {
+            String::new()
+        } else {
+            format!("{} is restored too, but ", data_title(name))
+        };
+        Err(Refusal::first(format!(
+            "{part}node {} has the copy of {}, and can't have that of {} too; choose another node",
+            other.copy.hostname, other.name, meant.name
+        )))
     }
 
     /// Returns a volume that nothing else is changing.
@@ -248,4 +271,34 @@ impl<'a> Target<'a> {
 
 fn find_copy<'c, 'a>(copies: &'c [NamedCopy<'a>], name: &str) -> Option<&'c NamedCopy<'a>> {
     copies.iter().find(|named| named.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use api::model::{MountSource, ServiceMode};
+    use api::state::Op;
+    use scheduler::volumes::observe;
+
+    #[test]
+    fn a_volume_that_comes_along_does_not_replace_the_copy_of_another_replica() {
+        let mut service = testing::service(1, "db");
+        service.spec.mode = ServiceMode::Replicated { replicas: 2 };
+        let mount = testing::mount(MountSource::Volume("logs".into()));
+        service.spec.template.container.mounts.push(mount);
+        let mut state = testing::two_nodes();
+        testing::apply(&mut state, vec![Op::CreateService(Box::new(service))]);
+        testing::running(&mut state, 1, 1, 1, 1);
+        testing::running(&mut state, 2, 1, 2, 2);
+
+        let observed = observe(&state);
+        let target = Target::new(&state, &observed, "data");
+        let replaced = |to| target.replaced_node("logs", Some(NodeId(1)), NodeId(to));
+        assert_eq!(replaced(1), Ok(Some(NodeId(1))));
+        assert_eq!(replaced(3), Ok(Some(NodeId(1))));
+        let refusal = replaced(2).unwrap_err().to_string();
+        assert!(refusal.starts_with("volume logs is restored too, but node "));
+        assert!(refusal.contains("has the copy of db.2, and can't have that of db.1 too"));
+    }
 }

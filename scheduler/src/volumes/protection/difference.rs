@@ -7,7 +7,6 @@ mod retention;
 pub use placement::departure;
 
 use super::{Protection, Use};
-use crate::volumes::backups::current_copies;
 use crate::volumes::{Data, Observed, SlotRef};
 use api::model::{
     DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Service, VolumePolicy, data_title,
@@ -15,7 +14,7 @@ use api::model::{
 };
 use api::state::State;
 use mounts::{deleted_elsewhere, hidden, of_image, of_mount, of_unnamed, unmounted};
-use placement::{of_placement, of_replicas};
+use placement::{of_linked_standbys, of_placement, of_replicas};
 use std::collections::BTreeMap;
 
 pub(super) type All<'a> = BTreeMap<String, Protection<'a>>;
@@ -87,12 +86,11 @@ pub fn difference<'a>(
             );
             let replicas =
                 continued(after, former).and_then(|service| service.spec.mode.replicas());
+            // An earlier task may run beside a copy that no slot uses any more.
             let is_split = |data: Data<'_>| {
-                after
-                    .observed
-                    .volumes
-                    .get(&data.name)
-                    .is_some_and(|volume| current_copies(after.observed, volume).len() > 1)
+                let volume = after.observed.volumes.get(&data.name);
+                let copies = volume.into_iter().flat_map(|volume| &volume.copies);
+                copies.filter(|copy| copy.state.holds_data()).count() > 1
             };
             if old.standby.is_some()
                 && (replicas > former.service.spec.mode.replicas().max(Some(1))
@@ -155,6 +153,7 @@ pub fn difference<'a>(
                 .filter_map(|used| of_replicas(before, name, used)),
         );
     }
+    found.extend(of_linked_standbys(before, after, &found));
     // A policy returns with its volume, and may not suit the new writers.
     for (name, new) in after.data.iter().filter(|(name, it)| {
         let mut uses = before.data.get(*name).into_iter().flat_map(|old| &old.uses);

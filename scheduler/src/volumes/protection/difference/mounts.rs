@@ -57,7 +57,8 @@ pub(super) fn of_image<'a>(
     (name, old): (&str, &Protection<'_>),
     (former, used): (&Use<'a>, &Use<'a>),
 ) -> Option<(Kind, String, Use<'a>)> {
-    let next = &continued(after, used)?.spec.template.container;
+    let service = continued(after, used)?;
+    let next = &service.spec.template.container;
     let has_data = |paths: &[String]| {
         paths
             .iter()
@@ -86,7 +87,11 @@ pub(super) fn of_image<'a>(
         .nodes()
         .values()
         .flat_map(|node| &node.description.volumes);
-    if old.is_unnamed && kept.any(|name| api::model::aside_origin(name) == Some(&returning)) {
+    let is_rollback = (service.update.as_ref()).is_some_and(|update| update.state.is_rollback());
+    if is_rollback
+        && old.is_unnamed
+        && kept.any(|name| api::model::aside_origin(name) == Some(&returning))
+    {
         return None;
     }
     let title = if old.is_unnamed {

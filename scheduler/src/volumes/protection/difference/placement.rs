@@ -27,6 +27,42 @@ pub(super) fn of_replicas(before: Side<'_, '_>, name: &str, used: &Use<'_>) -> O
     Some(change(Kind::Split, name, used, text))
 }
 
+/// Judges the standbys of volumes that a service mounts together with one that gets separate copies by these `changes`.
+///
+/// Such a service may be waiting because its two volumes are on different nodes. A new copy lets it start, and a standby
+/// needs one copy of each volume of its services.
+pub(super) fn of_linked_standbys(
+    before: Side<'_, '_>,
+    after: Side<'_, '_>,
+    changes: &[DataChange],
+) -> Vec<DataChange> {
+    let mut found = Vec::new();
+    for (name, new) in after.data {
+        let had_standby = before
+            .data
+            .get(name)
+            .is_some_and(|old| old.exists && old.standby.is_some());
+        let is_judged = changes.iter().any(|change| {
+            change.data == *name && matches!(change.kind, Kind::NoStandby | Kind::NoFailover)
+        });
+        if !had_standby || is_judged {
+            continue;
+        }
+        found.extend(new.uses.iter().find_map(|used| {
+            let split = SlotRef::new(used.service, 1).data().find(|data| {
+                let mut splits = changes.iter().filter(|change| change.kind == Kind::Split);
+                !is_folder(&data.name) && splits.any(|change| change.data == data.name)
+            })?;
+            let text = format!(
+                "volume {name} can no longer fail over once volume {} has separate copies, because service {} mounts both",
+                split.name, used.service.spec.name
+            );
+            (split.name != *name).then(|| change(Kind::NoFailover, name, used, text))
+        }));
+    }
+    found
+}
+
 /// Returns the node from which a move or a restore is taking a volume.
 #[must_use]
 pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
@@ -112,11 +148,10 @@ pub(super) fn of_placement(
             !all.is_empty() && all.iter().all(|(_, copy)| next(copy.node) != node.id)
         })
     };
-    // The first of its tasks to get a node decides where a new volume is. Of several copies, a slot may get any.
+    // The first of its tasks to get a node decides where a new volume or folder is. Of several copies, a slot may get any.
     let is_shared = |name: &String| {
         let uses = after.data.get(name).map_or(&[][..], |it| &it.uses);
-        !is_folder(name)
-            && copies_of(name).is_empty()
+        copies_of(name).is_empty()
             && uses.iter().any(|it| {
                 it.service.id != now.service.id
                     || !it.writes && it.service.spec.mode.replicas() > Some(1)

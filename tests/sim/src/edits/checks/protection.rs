@@ -124,13 +124,8 @@ impl Expected {
                     let Had {
                         since, was_idle, ..
                     } = had;
-                    let earlier = &had.nodes & nodes;
                     let is_split = told.says(since, name, &["separate cop"]);
-                    if !is_declared
-                        && is_split
-                        && !earlier.is_empty()
-                        && covers(copies, name, &earlier)
-                    {
+                    if !is_declared && is_split && covers_earlier(copies, name, &had.nodes, nodes) {
                         counts.add("check: a new replica's separate copy was named");
                         all.insert((*name).to_owned(), had);
                         continue;
@@ -209,4 +204,15 @@ fn covers(copies: &Copies, name: &str, nodes: &BTreeSet<NodeId>) -> bool {
     nodes
         .iter()
         .all(|it| copies.contains(&(name.to_owned(), *it)))
+}
+
+/// Returns true if the copies that were protected on the `earlier` nodes still are. A restore may have taken one to another node.
+fn covers_earlier(
+    copies: &Copies,
+    name: &str,
+    earlier: &BTreeSet<NodeId>,
+    nodes: &BTreeSet<NodeId>,
+) -> bool {
+    let has_copy = |node: &NodeId| copies.contains(&(name.to_owned(), *node));
+    nodes.iter().any(has_copy) && earlier.intersection(nodes).all(has_copy)
 }

@@ -43,6 +43,8 @@ pub struct User {
     undoable: Option<Undoable>,
     /// Position of the last change in the transcript.
     change_began: usize,
+    /// Volumes that can fail over, each with the position of the change since which they can.
+    failovers: BTreeMap<String, usize>,
     /// Data that has come back from the bin, by the name of its volume.
     undeleted: BTreeMap<String, Option<super::disk::Token>>,
 }
@@ -58,6 +60,7 @@ impl User {
             protection: protection::Expected::default(),
             released: BTreeSet::new(),
             change_began: 0,
+            failovers: BTreeMap::new(),
             undeleted: BTreeMap::new(),
             undoable: None,
         }
@@ -160,6 +163,7 @@ impl User {
         // An unfinished update holds a standby on its node, as `doctor` says.
         let mut before = protection::failovers(&self.cluster);
         before.retain(|_, _| self.cluster.is_steady());
+        let possible_since = self.failovers.clone();
         self.change(Ok((
             vec![Op::UpdateNode {
                 id,
@@ -170,10 +174,10 @@ impl User {
         )))?;
         for (name, can) in protection::failovers(&self.cluster) {
             if !can && before.get(&name) == Some(&true) {
-                if !self
-                    .told
-                    .says(self.change_began, &name, &["can no longer fail over"])
-                {
+                // The managers know further obstacles, so they may have announced the end earlier.
+                let since = possible_since.get(&name).unwrap_or(&self.change_began);
+                let phrases = ["can no longer fail over", "gets no standby copy"];
+                if !self.told.says(*since, &name, &phrases) {
                     return fault(
                         "no failover ends without a word",
                         format!("volume {name} has no node left"),
@@ -223,7 +227,18 @@ impl User {
         self.told.lines.extend(lines);
         self.cluster.commit(ops)?;
         self.cluster.settle()?;
+        self.note_failovers();
         Ok(is_accepted)
+    }
+
+    fn note_failovers(&mut self) {
+        let earlier = std::mem::take(&mut self.failovers);
+        for (name, is_possible) in protection::failovers(&self.cluster) {
+            if is_possible {
+                let since = earlier.get(&name).copied().unwrap_or(self.change_began);
+                self.failovers.insert(name, since);
+            }
+        }
     }
 
     fn plan(&mut self, file: &File) -> Checked<Planned> {

@@ -340,9 +340,14 @@ impl User {
             return None;
         }
         let mut worked = Worked::new(number, file);
-        // The next release has taken its restore point since the last visit.
-        let earlier = self.worked.last().and_then(|earlier| earlier.points.last());
-        worked.points.extend(earlier.cloned());
+        // The next release has taken its restore point since the last visit, before or after this one's migration.
+        if let Some(earlier) = self.worked.last().and_then(|earlier| earlier.points.last()) {
+            let mut migrated = earlier.clone();
+            if let Some(rows) = migrated.get_mut(DATABASE) {
+                rows.format = file.format;
+            }
+            worked.points.extend([earlier.clone(), migrated]);
+        }
         self.worked.push(worked);
         Some([file.app].into())
     }

@@ -1,7 +1,7 @@
 //! A task never starts without the data that its predecessor had: once a slot's task was assigned with a volume, the slot's
 //! next tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, at 0 replicas, and
 //! although the node has never reported the task. Only a slot that has never had a container becomes free: when its task is
-//! rejected, or removed with its stack.
+//! rejected, or its stack is removed.
 //!
 //! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move, a promotion or a restore
 //! gives the slots the new node.
@@ -12,7 +12,7 @@ use crate::observation::Observation;
 use crate::stacks;
 use api::model::{LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 use api::state::{Event, State as Cluster};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Node on which a slot has a volume.
 #[derive(Debug)]
@@ -20,12 +20,25 @@ struct Home {
     node: NodeId,
     /// The slot's tasks with the volume, until a container starts.
     unstarted: Vec<TaskId>,
+    /// All tasks of the slot that have had the volume here.
+    tasks: BTreeSet<TaskId>,
+    /// The service's stack has been removed since.
+    was_removed: bool,
+}
+
+impl Home {
+    /// Returns true if the stack was removed, and no container has had the volume.
+    fn is_free(&self, started_tasks: &BTreeSet<TaskId>) -> bool {
+        self.was_removed && self.tasks.is_disjoint(started_tasks)
+    }
 }
 
 #[derive(Debug, Default)]
 pub struct State {
     /// Homes by service, slot and volume.
     homes: BTreeMap<(ServiceId, u32, String), Home>,
+    /// Tasks that have had a container.
+    started_tasks: BTreeSet<TaskId>,
 }
 
 impl Invariant for State {
@@ -41,6 +54,7 @@ impl Invariant for State {
         _: &mut Excused,
     ) -> Result<(), String> {
         if let Observation::ContainerStarted { task, .. } = observation {
+            self.started_tasks.insert(*task);
             for home in self.homes.values_mut() {
                 if home.unstarted.contains(task) {
                     home.unstarted.clear();
@@ -57,17 +71,8 @@ impl Invariant for State {
         };
         for event in events.iter().filter(|_| first) {
             match event {
-                Event::Service(id, _, new) => self.homes.retain(|(service, slot, volume), _| {
-                    service != id
-                        || new
-                            .as_ref()
-                            .is_some_and(|new| is_wanted(new, *slot, volume))
-                }),
+                Event::Service(id, _, new) => self.service(state, *id, new.as_deref()),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
-                // The removal of a stack deletes its ended tasks at once.
-                Event::Task(id, Some(old), None) if is_of_removed_stack(state, old) => {
-                    self.homes.retain(|_, home| home.unstarted != [*id]);
-                }
                 Event::Volume(_, old, Some(new)) => {
                     let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);
                     let restored = crate::standby::restored(old.as_deref(), new).map(|it| it.to);
@@ -86,6 +91,16 @@ impl Invariant for State {
 }
 
 impl State {
+    fn service(&mut self, state: &Cluster, id: ServiceId, new: Option<&Service>) {
+        self.homes.retain(|(service, slot, volume), home| {
+            if *service != id {
+                return true;
+            }
+            home.was_removed |= new.is_some_and(|new| state.removed_stack(new).is_some());
+            new.is_some_and(|new| is_wanted(new, *slot, volume))
+        });
+    }
+
     fn task(&mut self, state: &Cluster, old: Option<&Task>, new: &Task) -> Result<(), String> {
         let (Some(node), Some(template), Some(service)) = (
             new.node,
@@ -113,6 +128,7 @@ impl State {
             let key = (new.service, new.slot, volume);
             let is_home = match self.homes.get_mut(&key) {
                 Some(home) if home.node == node => {
+                    home.tasks.insert(new.id);
                     if has_started {
                         home.unstarted.clear();
                     } else if is_placed && !home.unstarted.is_empty() {
@@ -120,6 +136,7 @@ impl State {
                     }
                     false
                 }
+                Some(home) if is_placed && home.is_free(&self.started_tasks) => true,
                 Some(home) if is_placed => {
                     return Err(format!(
                         "task {} gets node {node}, but its predecessor had volume {} on node {}",
@@ -136,17 +153,14 @@ impl State {
                 let home = Home {
                     node,
                     unstarted: Vec::from_iter((!has_started).then_some(new.id)),
+                    tasks: [new.id].into(),
+                    was_removed: false,
                 };
                 self.homes.insert(key, home);
             }
         }
         Ok(())
     }
-}
-
-fn is_of_removed_stack(state: &Cluster, task: &Task) -> bool {
-    let service = state.services().get(&task.service);
-    service.is_some_and(|service| state.removed_stack(service).is_some())
 }
 
 /// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.

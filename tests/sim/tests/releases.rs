@@ -5,7 +5,7 @@ use sim::releases::{self, KINDS};
 
 const HISTORIES: u64 = 40;
 /// Seeds of rare histories that have found a fault, or that have a kind which the first ones lack.
-const RARE: [u64; 32] = [
+const RARE: [u64; 34] = [
     42,
     44,
     55,
@@ -38,6 +38,8 @@ const RARE: [u64; 32] = [
     1_799_134_964,
     1_799_137_508,
     1_799_139_203,
+    1_799_200_901,
+    1_799_477_903,
 ];
 
 #[test]

@@ -14,7 +14,8 @@ see user inside tuned 'id -u; id -G'
 see home-and-umask inside plain 'echo $HOME; umask'
 see home-of-an-unknown-user inside tuned 'echo $HOME'
 see working-folder inside tuned pwd
-see open-files inside tuned 'ulimit -Sn; ulimit -Hn'
+# Under Docker, the soft limit of an `exec` varies between runs, so this reads the limits of PID 1.
+see open-files inside tuned 'grep "open files" /proc/1/limits | grep -o "[0-9][0-9]*"'
 see variables inside tuned 'echo "$OVERRIDDEN, $FROM_DOTENV, $WITH_DEFAULT, $QUOTED"'
 see empty-and-unset-variables inside tuned 'echo "[${EMPTY-unset}] [${UNSET-unset}]"'
 

@@ -78,6 +78,17 @@ pub enum MountSource {
     Tmpfs(Vec<String>),
 }
 
+impl MountSource {
+    /// Returns the name of a volume or the path of a bind, which several services can mount.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Volume(name) | Self::Bind(name) => Some(name),
+            Self::Anonymous | Self::Tmpfs(_) => None,
+        }
+    }
+}
+
 /// Settings of a [`Mount`] that most mounts don't have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 #[serde(default)]

@@ -1,9 +1,9 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, NetworkId,
-    PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, Task, TaskAddress, TaskState,
-    UpdatePolicy, UpdateState, UpdateStatus, VariableMarks,
+    ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, MountSource,
+    NetworkId, PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, Task, TaskAddress,
+    TaskState, UpdatePolicy, UpdateState, UpdateStatus, VariableMarks,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,28 @@ pub struct Proven {
     /// Those of these slots in which only one such task has started. The slot leaves `written` if that task changes nothing.
     #[serde(skip)]
     pub only_writers: Vec<SlotWriter>,
+    /// The services that have mounted a volume or path at the same time as this one. They don't take it over if a later
+    /// revision drops it.
+    #[serde(skip)]
+    pub sharers: Vec<DataSharer>,
+}
+
+impl Proven {
+    /// Returns true if a service is among the [`Self::sharers`] of a volume or path.
+    #[must_use]
+    pub fn is_shared_with(&self, service: ServiceId, source: &MountSource) -> bool {
+        self.sharers
+            .iter()
+            .any(|sharer| sharer.service == service && Some(&*sharer.source) == source.name())
+    }
+}
+
+/// A service that shares a volume or path with another one.
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct DataSharer {
+    pub service: ServiceId,
+    /// Name of the volume, or the path.
+    pub source: String,
 }
 
 /// A task that may have changed the data of its slot.

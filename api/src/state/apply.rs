@@ -7,6 +7,7 @@ mod records;
 mod repositories;
 mod revisions;
 mod routes;
+mod sharers;
 mod slot_writes;
 mod stops;
 mod tasks;
@@ -435,7 +436,10 @@ impl Run<'_> {
             started_at: self.at,
             ..UpdateStatus::default()
         };
-        let (previous, proven) = self.previous_after(&old, &spec, update.as_ref());
+        let (previous, mut proven) = self.previous_after(&old, &spec, update.as_ref());
+        if changed && let Some(proven) = &mut proven {
+            self.note_sharers(&old, proven);
+        }
         let new = Service {
             id,
             meta: self.changed_meta(old.meta),

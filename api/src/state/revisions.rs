@@ -95,7 +95,7 @@ impl State {
     #[must_use]
     pub fn fallback(&self, service: &Service) -> Option<&Arc<Service>> {
         let is_left = service.update.iter().any(|it| it.state.is_rollback());
-        service.proven.as_ref().filter(|_| !is_left)?;
+        let known = service.proven.as_ref().filter(|_| !is_left)?;
         let proven = self.indexes.proven_services.get(&service.id)?;
         let template = &proven.spec.template;
         let mounts = |of: &Service, data: &Mount| {
@@ -107,8 +107,10 @@ impl State {
                 && data.source != MountSource::Anonymous
                 && !mounts(service, data)
                 && self.services.values().any(|other| {
-                    // A service that has not changed since the revision has shared the data with it.
-                    other.template_revision > proven.template_revision && mounts(other, data)
+                    // Managers before 0.7.0 record no sharers. A service that has not changed since the revision is one.
+                    let has_shared = known.is_shared_with(other.id, &data.source)
+                        || other.template_revision <= proven.template_revision;
+                    mounts(other, data) && !has_shared
                 })
         };
         let (mut networks, mut files) = (template.networks.iter(), template.payloads.iter());

@@ -83,8 +83,12 @@ impl<'a> Handovers<'a> {
         }
         for data in SlotRef::new(service, slot).data() {
             for task in self.leaving.get(&data.name).into_iter().flatten() {
-                let runs_on = self.updating_service(task).is_some();
-                if !(runs_on && self.has_used(service, slot, &data.name)) {
+                let shares = self.updating_service(task).is_some_and(|owner| {
+                    let proven = owner.proven.as_ref();
+                    proven.is_some_and(|it| it.is_shared_with(service.id, &data.mount.source))
+                        || self.has_used(service, slot, &data.name)
+                });
+                if !shares {
                     awaited.push((data.name.clone(), *task));
                 }
             }

@@ -4,6 +4,7 @@ use super::cluster::TestCluster;
 use super::revisions::{end, play};
 use super::volumes::with;
 use api::model::*;
+use api::state::Op;
 
 const FIRST: ServiceId = ServiceId(1);
 const SECOND: ServiceId = ServiceId(2);
@@ -61,6 +62,67 @@ fn a_service_that_fails_to_leave_a_shared_volume_restarts_with_it() {
     fail_to_leave(&mut cluster, SECOND);
     crash(&mut cluster, SECOND);
     assert!(ready_task(&cluster, SECOND).is_some());
+}
+
+#[test]
+fn a_service_that_fails_to_leave_a_shared_volume_restarts_after_an_update_of_the_other_user() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    cluster.update(FIRST, |spec| spec.template.force += 1);
+    play(&mut cluster, 60);
+    crash(&mut cluster, SECOND);
+    assert!(ready_task(&cluster, SECOND).is_some());
+}
+
+#[test]
+fn a_service_that_fails_to_leave_a_volume_restarts_beside_a_newer_service_that_shared_it() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, FIRST);
+    crash(&mut cluster, FIRST);
+    assert!(ready_task(&cluster, FIRST).is_some());
+}
+
+#[test]
+fn a_service_returns_from_no_replicas_while_another_fails_to_leave_their_volume() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    cluster.scale(FIRST, 0);
+    play(&mut cluster, 60);
+    cluster.scale(FIRST, 1);
+    play(&mut cluster, 60);
+    assert!(ready_task(&cluster, FIRST).is_some());
+}
+
+#[test]
+fn a_volume_that_one_transaction_passes_on_is_not_shared() {
+    for (first_volume, is_shared) in [("own", false), ("data", true)] {
+        let mut cluster = running([first_volume, "data"]);
+        let update = |id, volume, image: &str| {
+            let service = &cluster.state.services()[&id];
+            let mut spec = service.spec.clone();
+            with([volume])(&mut spec);
+            spec.template.container.image = image.into();
+            Op::UpdateService {
+                id,
+                spec: Box::new(spec),
+                vips: service.vips.clone(),
+                at_revision: service.meta.revision,
+                update: None,
+            }
+        };
+        let ops = vec![
+            update(FIRST, "data", "next"),
+            update(SECOND, "other", "missing"),
+        ];
+        cluster.apply(ops);
+        play(&mut cluster, 60);
+        // A further attempt doesn't turn the new writer into a sharer.
+        cluster.update(SECOND, |spec| spec.template.force += 1);
+        play(&mut cluster, 60);
+        crash(&mut cluster, SECOND);
+        assert!(is_updated(&cluster, FIRST));
+        assert_eq!(ready_task(&cluster, SECOND).is_some(), is_shared);
+    }
 }
 
 #[test]

@@ -12,8 +12,10 @@ fn connect(lab: &Lab) -> Result<Vec<Server>> {
             node.command(["wireguard-go", "-f", "wg0"])?,
             &log,
         )?);
-        wait_for("the tunnel exists", LIMIT, || {
-            Ok(Shell(node).run("wg show wg0")?.success())
+        // `wg` would delete a control socket that exists but doesn't listen yet.
+        wait_for("the tunnel's control socket listens", LIMIT, || {
+            let sockets = Shell(node).ok("ss --unix state listening")?;
+            Ok(sockets.contains("wireguard/wg0.sock"))
         })?;
         keys.push(Shell(node).ok(&format!(
             "umask 077; wg genkey >key; wg set wg0 private-key key listen-port 51820

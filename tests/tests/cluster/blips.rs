@@ -39,11 +39,14 @@ fn deploy(manager: &Node<'_>, worker: &Node<'_>) -> Result<Vec<(String, i64)>> {
     tasks(manager)
 }
 
-/// Returns whether a manager has ever logged that this node is down.
-fn was_down(manager: &Node<'_>, hostname: &str) -> Result<bool> {
+/// Returns how often a manager has logged that this node is down.
+fn times_down(manager: &Node<'_>, hostname: &str) -> Result<usize> {
     let log = fs::read_to_string(manager.log_path()?)?;
-    let mut lines = log.lines().filter(|line| line.contains("node is down"));
-    Ok(lines.any(|line| line.contains(&format!("hostname={hostname}"))))
+    let field = format!("hostname={hostname}");
+    Ok(log
+        .lines()
+        .filter(|line| line.contains("node is down") && line.contains(&field))
+        .count())
 }
 
 fn state(manager: &Node<'_>, hostname: &str) -> Result<String> {
@@ -66,7 +69,8 @@ fn boot_ms() -> Result<u64> {
 
 fn short_failures(lab: &Lab) -> Result<()> {
     let (manager, worker) = (lab.node(1), lab.node(2));
-    let before = deploy(&manager, &worker)?;
+    let mut before = deploy(&manager, &worker)?;
+    let mut downs_by_long_cuts = 0;
     let mut tries = 0;
     // Duration of each cut and pause before it, in milliseconds. The pauses vary the position of TCP's retransmissions.
     let mut cuts = vec![
@@ -82,26 +86,32 @@ fn short_failures(lab: &Lab) -> Result<()> {
         worker.cut(Cut::Silent)?;
         std::thread::sleep(Duration::from_millis(cut_ms));
         worker.heal()?;
-        // On a slow machine, the cut may have lasted too long: repeat it.
-        if began.elapsed() >= DEAD_AFTER {
-            lab.wait_ready()?;
-            tries += 1;
-            ensure!(tries < 20, "this machine is too slow to make short cuts");
-            cuts.push((cut_ms, after_ms));
-            continue;
-        }
+        let was_too_long = began.elapsed() >= DEAD_AFTER;
         // Wait for a heartbeat: without one, the next cut would prolong this one.
         let healed = boot_ms()?;
         wait_for("a heartbeat is acknowledged", LIMIT, || {
             let lease = worker.run_ok(["cat", "/run/clusterd/containers/lease"])?;
             Ok(lease.trim().parse::<u64>()? > healed)
         })?;
+        // On a slow machine, the cut may have lasted too long: repeat it, and don't count what it has caused.
+        if was_too_long {
+            tries += 1;
+            ensure!(tries < 20, "this machine is too slow to make short cuts");
+            lab.wait_ready()?;
+            before = deploy(&manager, &worker)?;
+            downs_by_long_cuts = times_down(&manager, "node2")?;
+            cuts.push((cut_ms, after_ms));
+            continue;
+        }
         ensure!(
-            !was_down(&manager, "node2")?,
+            times_down(&manager, "node2")? == downs_by_long_cuts,
             "the node was down after {cut_ms} ms"
         );
+        ensure!(
+            tasks(&manager)? == before,
+            "its tasks were replaced after {cut_ms} ms"
+        );
     }
-    ensure!(tasks(&manager)? == before, "its tasks were replaced");
     Ok(())
 }
 
@@ -146,7 +156,7 @@ fn leader_vanishes(lab: &Lab) -> Result<()> {
     })?;
     for manager in &others {
         ensure!(
-            !was_down(manager, "node2")?,
+            times_down(manager, "node2")? == 0,
             "the worker was marked as down with the leader"
         );
     }

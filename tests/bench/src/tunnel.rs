@@ -9,7 +9,8 @@ use super::volumes::sh;
 /// Starts the end of node `$own`. The MTUs equal those of the cluster's links.
 const START: &str = r#"
 WG_PROCESS_FOREGROUND=1 "$program" wgpeer >wireguard-$own.log 2>&1 </dev/null &
-until wg show wgpeer >/dev/null 2>&1; do kill -0 $!; sleep 0.1; done
+# `wg` would delete a control socket that exists but is not listening yet.
+until ss --unix state listening | grep -q wireguard/wgpeer.sock; do kill -0 $!; sleep 0.1; done
 wg set wgpeer listen-port 51821 private-key key-$own \
     peer "$(wg pubkey <key-$other)" endpoint $endpoint:51821 allowed-ips 10.251.0.$other/32
 ip address add 10.251.0.$own/24 dev wgpeer

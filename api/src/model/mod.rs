@@ -42,6 +42,7 @@ mod payload;
 mod platform;
 mod power;
 mod progress;
+mod proven;
 
 mod record;
 mod recovery;
@@ -109,6 +110,7 @@ pub use node_work::*;
 pub use payload::*;
 pub use platform::*;
 pub use progress::*;
+pub use proven::*;
 pub use stack_clone::*;
 
 pub use record::*;

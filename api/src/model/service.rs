@@ -1,13 +1,13 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, MountSource,
-    NetworkId, PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, Task, TaskAddress,
+    ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, NetworkId,
+    PayloadId, PayloadRef, Platform, Proven, RegistryAuth, Route, ServiceId, Task, TaskAddress,
     TaskState, UpdatePolicy, UpdateState, UpdateStatus, VariableMarks,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// A service of the cluster.
@@ -41,48 +41,6 @@ pub struct Service {
     /// True from a start after a stop until a task has a node. Meanwhile the service waits for its dependencies.
     #[serde(skip)]
     pub is_resuming: bool,
-}
-
-/// The last revision of a service that worked.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
-pub struct Proven {
-    /// Revision of its template.
-    pub revision: u64,
-    /// Slots in which a later revision has started with write access to their data.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub written: BTreeSet<u32>,
-    /// Those of these slots in which only one such task has started. The slot leaves `written` if that task changes nothing.
-    #[serde(skip)]
-    pub only_writers: Vec<SlotWriter>,
-    /// The services that have mounted a volume or path at the same time as this one. They don't take it over if a later
-    /// revision drops it.
-    #[serde(skip)]
-    pub sharers: Vec<DataSharer>,
-}
-
-impl Proven {
-    /// Returns true if a service is among the [`Self::sharers`] of a volume or path.
-    #[must_use]
-    pub fn is_shared_with(&self, service: ServiceId, source: &MountSource) -> bool {
-        self.sharers
-            .iter()
-            .any(|sharer| sharer.service == service && Some(&*sharer.source) == source.name())
-    }
-}
-
-/// A service that shares a volume or path with another one.
-#[derive(Debug, Clone, PartialEq, Eq, Proto)]
-pub struct DataSharer {
-    pub service: ServiceId,
-    /// Name of the volume, or the path.
-    pub source: String,
-}
-
-/// A task that may have changed the data of its slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Proto)]
-pub struct SlotWriter {
-    pub slot: u32,
-    pub task: super::TaskId,
 }
 
 impl Service {

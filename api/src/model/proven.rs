@@ -1,0 +1,48 @@
+//! The last revision of a service that worked, and the facts that decide whether a slot may return to it.
+
+use super::{MountSource, ServiceId, TaskId};
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The last revision of a service that worked.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Proven {
+    /// Revision of its template.
+    pub revision: u64,
+    /// Slots in which a later revision has started with write access to their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub written: BTreeSet<u32>,
+    /// Those of these slots in which only one such task has started. The slot leaves `written` if that task changes nothing.
+    #[serde(skip)]
+    pub only_writers: Vec<SlotWriter>,
+    /// The services that have mounted a volume or path at the same time as this one. They don't take it over if a later
+    /// revision drops it.
+    #[serde(skip)]
+    pub sharers: Vec<DataSharer>,
+}
+
+impl Proven {
+    /// Returns true if a service is among the [`Self::sharers`] of a volume or path.
+    #[must_use]
+    pub fn is_shared_with(&self, service: ServiceId, source: &MountSource) -> bool {
+        self.sharers
+            .iter()
+            .any(|sharer| sharer.service == service && Some(&*sharer.source) == source.name())
+    }
+}
+
+/// A service that shares a volume or path with another one.
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct DataSharer {
+    pub service: ServiceId,
+    /// Name of the volume, or the path.
+    pub source: String,
+}
+
+/// A task that may have changed the data of its slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Proto)]
+pub struct SlotWriter {
+    pub slot: u32,
+    pub task: TaskId,
+}

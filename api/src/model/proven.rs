@@ -1,6 +1,6 @@
 //! The last revision of a service that worked, and the facts that decide whether a slot may return to it.
 
-use super::{MountSource, ServiceId, TaskId};
+use super::{MountSource, TaskId};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,19 +23,20 @@ pub struct Proven {
 }
 
 impl Proven {
-    /// Returns true if a service is among the [`Self::sharers`] of a volume or path.
+    /// Returns true if the service of this name is among the [`Self::sharers`] of a volume or path.
     #[must_use]
-    pub fn is_shared_with(&self, service: ServiceId, source: &MountSource) -> bool {
+    pub fn is_shared_with(&self, service: &str, source: &MountSource) -> bool {
         self.sharers
             .iter()
-            .any(|sharer| sharer.service == service && Some(&*sharer.source) == source.name())
+            .any(|sharer| sharer.service_name == service && Some(&*sharer.source) == source.name())
     }
 }
 
 /// A service that shares a volume or path with another one.
 #[derive(Debug, Clone, PartialEq, Eq, Proto)]
 pub struct DataSharer {
-    pub service: ServiceId,
+    /// Name of the service. An id would not do, because a rollback creates a removed service again with a new one.
+    pub service_name: String,
     /// Name of the volume, or the path.
     pub source: String,
 }

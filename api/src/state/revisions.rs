@@ -94,8 +94,14 @@ impl State {
     /// passed to another service.
     #[must_use]
     pub fn fallback(&self, service: &Service) -> Option<&Arc<Service>> {
-        let is_left = service.update.iter().any(|it| it.state.is_rollback());
-        let known = service.proven.as_ref().filter(|_| !is_left)?;
+        if service
+            .update
+            .iter()
+            .any(|update| update.state.is_rollback())
+        {
+            return None;
+        }
+        let recorded = service.proven.as_ref()?;
         let proven = self.indexes.proven_services.get(&service.id)?;
         let template = &proven.spec.template;
         let mounts = |of: &Service, data: &Mount| {
@@ -108,7 +114,7 @@ impl State {
                 && !mounts(service, data)
                 && self.services.values().any(|other| {
                     // Managers before 0.7.0 record no sharers. A service that has not changed since the revision is one.
-                    let has_shared = known.is_shared_with(other.id, &data.source)
+                    let has_shared = recorded.is_shared_with(&other.spec.name, &data.source)
                         || other.template_revision <= proven.template_revision;
                     mounts(other, data) && !has_shared
                 })

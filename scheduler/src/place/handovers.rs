@@ -4,7 +4,7 @@
 //! days, so a slot that shares the volume already doesn't wait for it: it must stay able to restart.
 
 use crate::view::{ClusterView, newest_first};
-use crate::volumes::{Demand, SlotRef, is_giving_up};
+use crate::volumes::{Data, Demand, SlotRef, is_giving_up};
 use api::model::{NodeId, Service, Task, TaskState, data_title};
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,17 +83,25 @@ impl<'a> Handovers<'a> {
         }
         for data in SlotRef::new(service, slot).data() {
             for task in self.leaving.get(&data.name).into_iter().flatten() {
-                let shares = self.updating_service(task).is_some_and(|owner| {
-                    let proven = owner.proven.as_ref();
-                    proven.is_some_and(|it| it.is_shared_with(service.id, &data.mount.source))
-                        || self.has_used(service, slot, &data.name)
-                });
-                if !shares {
+                if !self.may_run_beside(task, service, slot, &data) {
                     awaited.push((data.name.clone(), *task));
                 }
             }
         }
         awaited
+    }
+
+    /// Returns true if a slot shares data with a task that runs on until its update is finished.
+    fn may_run_beside(&self, task: &Task, service: &Service, slot: u32, data: &Data<'_>) -> bool {
+        let Some(owner) = self.updating_service(task) else {
+            return false;
+        };
+        if let Some(proven) = &owner.proven
+            && proven.is_shared_with(&service.spec.name, &data.mount.source)
+        {
+            return true;
+        }
+        self.has_used(service, slot, &data.name)
     }
 
     /// Returns the service of a task that runs until that service's update replaces it. Any other task is about to end.

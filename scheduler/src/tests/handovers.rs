@@ -94,6 +94,35 @@ fn a_service_returns_from_no_replicas_while_another_fails_to_leave_their_volume(
 }
 
 #[test]
+fn a_service_that_is_created_again_still_shares_its_volume_with_one_that_fails_to_leave_it() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    let name = cluster.state.services()[&FIRST].spec.name.clone();
+    cluster.apply(vec![Op::RemoveService(FIRST)]);
+    play(&mut cluster, 60);
+
+    let again = cluster.service(3, 1, |spec| {
+        with(["data"])(spec);
+        spec.name = name;
+    });
+    play(&mut cluster, 60);
+    assert!(ready_task(&cluster, again).is_some());
+
+    crash(&mut cluster, SECOND);
+    assert!(ready_task(&cluster, SECOND).is_some());
+}
+
+#[test]
+fn a_service_of_another_name_waits_although_the_volume_was_shared() {
+    let mut cluster = running(["data", "data"]);
+    fail_to_leave(&mut cluster, SECOND);
+    cluster.apply(vec![Op::RemoveService(FIRST)]);
+    let other = cluster.service(3, 1, with(["data"]));
+    play(&mut cluster, 60);
+    assert!(ready_task(&cluster, other).is_none());
+}
+
+#[test]
 fn a_volume_that_one_transaction_passes_on_is_not_shared() {
     for (first_volume, is_shared) in [("own", false), ("data", true)] {
         let mut cluster = running([first_volume, "data"]);

@@ -13,11 +13,11 @@ impl Run<'_> {
         if self.state.level < LEVEL_0_7 {
             return;
         }
-        let services = &self.state.services;
         proven
             .sharers
-            .retain(|sharer| services.contains_key(&sharer.service));
+            .retain(|sharer| self.exists_or_may_return(&sharer.service_name));
 
+        let services = &self.state.services;
         let mounts = old.spec.template.container.mounts.iter();
         for data in mounts.filter(|mount| mount.is_writable_data()) {
             let Some(name) = data.source.name() else {
@@ -25,15 +25,21 @@ impl Run<'_> {
             };
             for other in services.values().filter(|other| other.id != old.id) {
                 if self.has_run_with(other, &data.source)
-                    && !proven.is_shared_with(other.id, &data.source)
+                    && !proven.is_shared_with(&other.spec.name, &data.source)
                 {
                     proven.sharers.push(DataSharer {
-                        service: other.id,
+                        service_name: other.spec.name.clone(),
                         source: name.to_owned(),
                     });
                 }
             }
         }
+    }
+
+    /// Returns true if a service exists, or a rollback can create it again.
+    fn exists_or_may_return(&self, name: &str) -> bool {
+        self.state.service_by_name(name).is_some()
+            || self.state.released_specs().any(|spec| spec.name == name)
     }
 
     /// Returns true if a service has mounted a source before this transaction, and a task has started with it.
@@ -42,10 +48,12 @@ impl Run<'_> {
             let mounts = &template.container.mounts;
             mounts.iter().any(|mount| mount.source == *source)
         };
-        let earlier = self.before_transaction(service);
-        let Some(earlier) = earlier.filter(|it| has_source(&it.spec.template)) else {
+        let Some(earlier) = self.before_transaction(service) else {
             return false;
         };
+        if !has_source(&earlier.spec.template) {
+            return false;
+        }
         self.state
             .tasks_of_service(service.id)
             .filter(|task| task.status.state >= TaskState::Starting)

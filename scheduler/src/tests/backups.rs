@@ -1,6 +1,7 @@
 use super::cluster::TestCluster;
 use super::volumes::{down, report, with};
 use crate::volumes::backups::{self, Due, Parts};
+use crate::volumes::protection::{Fate, fate};
 use crate::volumes::{observe, put};
 use api::model::*;
 use api::state::Op;
@@ -269,4 +270,45 @@ fn the_copies_on_hosts_of_one_name_have_different_names() {
     let observed = observe(&cluster.state);
     let copies = backups::current_copies(&observed, &observed.volumes["keys"]);
     assert_ne!(copies[0].0, copies[1].0);
+}
+
+/// Returns the fate of `data` on node1, whose last backup was made of another copy or of this one.
+fn fate_after_backup_of(line: CopyId, is_continued: bool) -> Fate {
+    let (mut cluster, _) = shop();
+    let backup = VolumeBackup {
+        at: Timestamp(5),
+        repository: "offsite".into(),
+        snapshot: "0a".into(),
+        descent: Descent {
+            line: Some(line),
+            place: Some(1),
+            is_continued: false,
+        },
+        ..VolumeBackup::default()
+    };
+    let saved = ([("data", backup)].into_iter(), NodeId(1));
+    let mut noted = backups::note_success(&observe(&cluster.state), saved, None, false);
+    if is_continued {
+        noted[0].set_line(NodeId(1), Line::continued(CopyId(7), 2, None));
+    }
+    cluster.apply(noted.into_iter().map(put).collect());
+
+    let observed = observe(&cluster.state);
+    let volume = &observed.volumes["data"];
+    let copy = volume.copy_on(NodeId(1)).unwrap();
+    fate(&cluster.state, &observed, (volume, copy), None)
+}
+
+#[test]
+fn the_backup_of_an_earlier_copy_does_not_protect_a_copy_that_began_empty() {
+    assert_eq!(fate_after_backup_of(CopyId(99), false), Fate::Lost);
+}
+
+#[test]
+fn a_backup_protects_its_own_copy_and_one_that_continues_the_data() {
+    let protected = Fate::Backup(Timestamp(5));
+    assert_eq!(fate_after_backup_of(CopyId(7), false), protected);
+    assert_eq!(fate_after_backup_of(CopyId(99), true), protected);
+    // The backup began before the node reported the copy's identity.
+    assert_eq!(fate_after_backup_of(CopyId(1), false), protected);
 }

@@ -6,8 +6,8 @@ use crate::volumes::standby::{Set, promote};
 use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
 use api::message;
 use api::model::{
-    Availability, ClusterVolume, Failover, Message, Node, NodeState, Role, Service, StandbyState,
-    Task, Timestamp, VolumeCopy, is_folder, rank, split_slot,
+    Availability, ClusterVolume, CopyId, DataCopy, Failover, Line, Message, Node, NodeState, Role,
+    Service, StandbyState, Task, Timestamp, VolumeCopy, is_folder, rank, split_slot,
 };
 use api::state::State;
 
@@ -191,11 +191,10 @@ pub fn fate(
         })
     });
     standby.unwrap_or_else(|| {
-        let backups = rank(
-            copies::backups(state, volume, copy),
-            Some(&volume.line(copy)),
-        )
-        .copies;
+        let line = volume.line(copy);
+        let mut backups = copies::backups(state, volume, copy);
+        backups.retain(|backup| may_have_data_of(backup, copy, &line));
+        let backups = rank(backups, Some(&line)).copies;
         backups.first().map_or(Fate::Lost, |best| {
             if best.is_following {
                 Fate::Archive
@@ -204,6 +203,19 @@ pub fn fate(
             }
         })
     })
+}
+
+/// Returns false if a copy began empty, and the backup was made of another one.
+///
+/// The record of a backup outlasts its copy, for example after a failover or a deletion. A restore may still offer that backup,
+/// but it has none of the files of a later copy.
+fn may_have_data_of(backup: &DataCopy, copy: &VolumeCopy, line: &Line) -> bool {
+    // Backups of 0.3.0 and earlier record no origin.
+    if line.start.is_continued || backup.descent.place.is_none() {
+        return true;
+    }
+    // Until a node has reported the identity of a new copy, the node's id stands for it.
+    backup.descent.line == line.start.line || backup.descent.line == Some(CopyId(copy.node.0))
 }
 
 fn no_majority(state: &State, copy: &VolumeCopy) -> Option<Message> {

@@ -69,6 +69,13 @@ fn a_slot_whose_only_task_with_a_volume_never_started_is_free_after_its_stacks_r
 }
 
 #[test]
+fn a_new_database_that_its_node_has_not_started_excuses_crashes_after_a_jump_of_the_clock() {
+    let outcome = run::seed(1_799_534_405, &Without::default(), false);
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.excused.count(Exception::DatabaseIsStarting) > 1);
+}
+
+#[test]
 fn a_seed_always_gives_the_same_run() {
     let runs = || {
         let outcome = run::seed(7, &Without::default(), false);

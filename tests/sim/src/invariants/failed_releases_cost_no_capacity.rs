@@ -49,10 +49,22 @@ fn has_met_starting_database(state: &Cluster, service: &Service, task: &Task) ->
             let changed_at = match &other.update {
                 Some(update) if !update.state.has_ended() => return true,
                 Some(update) => update.ended_at,
+                None if awaits_first_start(state, other) => return true,
                 None => other.meta.created_at,
             };
             task.meta.created_at < changed_at.plus_ms(START_TIME_MS + WARM_UP_MS)
         })
+}
+
+/// Returns true if a node has the task of a new service, and has not started it. Its time to start counts only from then.
+fn awaits_first_start(state: &Cluster, service: &Service) -> bool {
+    let has_node = state
+        .tasks_of_service(service.id)
+        .any(|task| task.node.is_some());
+    let has_started = state
+        .tasks_of_service(service.id)
+        .any(|task| task.status.state >= TaskState::Running);
+    has_node && !has_started
 }
 
 impl Invariant for State {

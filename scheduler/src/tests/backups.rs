@@ -309,6 +309,35 @@ fn a_backup_protects_its_own_copy_and_one_that_continues_the_data() {
     let protected = Fate::Backup(Timestamp(5));
     assert_eq!(fate_after_backup_of(CopyId(7), false), protected);
     assert_eq!(fate_after_backup_of(CopyId(99), true), protected);
-    // The backup began before the node reported the copy's identity.
+    // The backup began before a node reported the copy's identity, and the copy may have moved since.
     assert_eq!(fate_after_backup_of(CopyId(1), false), protected);
+    assert_eq!(fate_after_backup_of(CopyId(2), false), protected);
+}
+
+#[test]
+fn the_backup_of_a_folder_still_protects_it_on_a_machine_that_has_joined_again() {
+    let (cluster, _) = shop();
+    let backup = VolumeBackup {
+        at: Timestamp(5),
+        repository: "offsite".into(),
+        descent: Descent {
+            line: Some(CopyId(99)),
+            place: Some(1),
+            is_continued: false,
+        },
+        ..VolumeBackup::default()
+    };
+    let observed = observe(&cluster.state);
+    let saved = ([("data", backup)].into_iter(), NodeId(1));
+    let mut folder = backups::note_success(&observed, saved, None, false).remove(0);
+    folder.name = "/srv/data".into();
+    folder.copies[0].id = None;
+
+    let found = fate(
+        &cluster.state,
+        &observed,
+        (&folder, &folder.copies[0]),
+        None,
+    );
+    assert_eq!(found, Fate::Backup(Timestamp(5)));
 }

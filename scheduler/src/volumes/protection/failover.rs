@@ -6,7 +6,7 @@ use crate::volumes::standby::{Set, promote};
 use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
 use api::message;
 use api::model::{
-    Availability, ClusterVolume, CopyId, DataCopy, Failover, Line, Message, Node, NodeState, Role,
+    Availability, ClusterVolume, DataCopy, Failover, Line, Message, Node, NodeId, NodeState, Role,
     Service, StandbyState, Task, Timestamp, VolumeCopy, is_folder, rank, split_slot,
 };
 use api::state::State;
@@ -193,7 +193,10 @@ pub fn fate(
     standby.unwrap_or_else(|| {
         let line = volume.line(copy);
         let mut backups = copies::backups(state, volume, copy);
-        backups.retain(|backup| may_have_data_of(backup, copy, &line));
+        // The line of a folder is only the id of its node, which changes when a user copies the folder or the machine joins again.
+        if !is_folder(&volume.name) {
+            backups.retain(|backup| may_have_data_of(state, backup, &line));
+        }
         let backups = rank(backups, Some(&line)).copies;
         backups.first().map_or(Fate::Lost, |best| {
             if best.is_following {
@@ -209,13 +212,16 @@ pub fn fate(
 ///
 /// The record of a backup outlasts its copy, for example after a failover or a deletion. A restore may still offer that backup,
 /// but it has none of the files of a later copy.
-fn may_have_data_of(backup: &DataCopy, copy: &VolumeCopy, line: &Line) -> bool {
-    // Backups of 0.3.0 and earlier record no origin.
-    if line.start.is_continued || backup.descent.place.is_none() {
+fn may_have_data_of(state: &State, backup: &DataCopy, line: &Line) -> bool {
+    if line.start.is_continued {
         return true;
     }
+    // Backups of 0.3.0 and earlier record no origin.
+    let Some(origin) = backup.descent.line else {
+        return true;
+    };
     // Until a node has reported the identity of a new copy, the node's id stands for it.
-    backup.descent.line == line.start.line || backup.descent.line == Some(CopyId(copy.node.0))
+    Some(origin) == line.start.line || state.nodes().contains_key(&NodeId(origin.0))
 }
 
 fn no_majority(state: &State, copy: &VolumeCopy) -> Option<Message> {

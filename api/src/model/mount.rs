@@ -33,6 +33,12 @@ pub fn is_system_path(path: &str) -> bool {
 }
 
 impl Mount {
+    /// Returns true if this mount has the source of another one, and at least its access.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        self.source == other.source && (other.read_only || !self.read_only)
+    }
+
     /// Returns true if a task can change files here that outlast it.
     #[must_use]
     pub fn is_writable_data(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The last revision of a service that worked, and the facts that decide whether a slot may return to it.
 
-use super::{MountSource, TaskId};
+use super::{Mount, TaskId};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,12 +23,16 @@ pub struct Proven {
 }
 
 impl Proven {
-    /// Returns true if the service of this name is among the [`Self::sharers`] of a volume or path.
+    /// Returns true if the service of this name is among the [`Self::sharers`] of a mount's source, with at least that access.
+    ///
+    /// A reader that becomes a writer may be a successor, such as a promoted replica of a database. It takes the data over.
     #[must_use]
-    pub fn is_shared_with(&self, service: &str, source: &MountSource) -> bool {
-        self.sharers
-            .iter()
-            .any(|sharer| sharer.service_name == service && Some(&*sharer.source) == source.name())
+    pub fn is_shared_with(&self, service: &str, mount: &Mount) -> bool {
+        self.sharers.iter().any(|sharer| {
+            sharer.service_name == service
+                && mount.source.name() == Some(sharer.source.as_str())
+                && (mount.read_only || !sharer.read_only)
+        })
     }
 }
 
@@ -39,6 +43,8 @@ pub struct DataSharer {
     pub service_name: String,
     /// Name of the volume, or the path.
     pub source: String,
+    /// The service has mounted it without write access.
+    pub read_only: bool,
 }
 
 /// A task that may have changed the data of its slot.

@@ -2,8 +2,8 @@
 
 use super::State;
 use crate::model::{
-    DependencyCondition, Leaving, Mount, MountSource, Release, ReleaseResult, Service, ServiceId,
-    ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
+    DependencyCondition, Leaving, Mount, MountSource, Proven, Release, ReleaseResult, Service,
+    ServiceId, ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
 };
 use std::sync::Arc;
 
@@ -104,26 +104,33 @@ impl State {
         let recorded = service.proven.as_ref()?;
         let proven = self.indexes.proven_services.get(&service.id)?;
         let template = &proven.spec.template;
-        let mounts = |of: &Service, data: &Mount| {
-            let mut mounts = of.spec.template.container.mounts.iter();
-            mounts.any(|mount| mount.source == data.source)
-        };
-        let has_passed = |data: &Mount| {
-            data.is_writable_data()
-                && data.source != MountSource::Anonymous
-                && !mounts(service, data)
-                && self.services.values().any(|other| {
-                    // Managers before 0.7.0 record no sharers. A service that has not changed since the revision is one.
-                    let has_shared = recorded.is_shared_with(&other.spec.name, &data.source)
-                        || other.template_revision <= proven.template_revision;
-                    mounts(other, data) && !has_shared
-                })
-        };
         let (mut networks, mut files) = (template.networks.iter(), template.payloads.iter());
+        let mut mounts = template.container.mounts.iter();
         (networks.all(|on| self.networks.contains_key(&on.network))
             && files.all(|file| self.payloads.contains_key(&file.payload))
-            && !template.container.mounts.iter().any(has_passed))
+            && !mounts.any(|data| self.has_passed_on(service, recorded, data)))
         .then_some(proven)
+    }
+
+    /// Returns true if a service has dropped a mount of its last revision that worked, and another service takes the data over.
+    fn has_passed_on(&self, service: &Service, proven: &Proven, data: &Mount) -> bool {
+        if !data.is_writable_data() || data.source == MountSource::Anonymous {
+            return false;
+        }
+        let own_mounts = &service.spec.template.container.mounts;
+        if own_mounts.iter().any(|mount| mount.source == data.source) {
+            return false;
+        }
+        self.services
+            .values()
+            // Managers before 0.7.0 record no sharers. A service that has not changed since the revision is one.
+            .filter(|other| other.template_revision > proven.revision)
+            .any(|other| {
+                let mut mounts = other.spec.template.container.mounts.iter();
+                mounts.any(|mount| {
+                    mount.source == data.source && !proven.is_shared_with(&other.spec.name, mount)
+                })
+            })
     }
 
     /// Returns the configuration that a service's next task gets if no rollout is in progress.

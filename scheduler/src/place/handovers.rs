@@ -97,11 +97,11 @@ impl<'a> Handovers<'a> {
             return false;
         };
         if let Some(proven) = &owner.proven
-            && proven.is_shared_with(&service.spec.name, &data.mount.source)
+            && proven.is_shared_with(&service.spec.name, data.mount)
         {
             return true;
         }
-        self.has_used(service, slot, &data.name)
+        self.has_used(service, slot, data)
     }
 
     /// Returns the service of a task that runs until that service's update replaces it. Any other task is about to end.
@@ -112,15 +112,17 @@ impl<'a> Handovers<'a> {
         runs_on.then_some(service)
     }
 
-    /// Returns true if the last task that a node has accepted for a slot mounts a volume.
-    fn has_used(&self, service: &Service, slot: u32, name: &str) -> bool {
+    /// Returns true if the last task that a node has accepted for a slot mounts a volume, with at least the same access.
+    fn has_used(&self, service: &Service, slot: u32, data: &Data<'_>) -> bool {
         self.state
             .tasks_of_service(service.id)
             .filter(|task| task.slot == slot && task.node.is_some() && !task.is_prefetch())
             .filter(|task| task.status.state != TaskState::Rejected)
             .min_by_key(|task| newest_first(task))
             .and_then(|task| SlotRef::of_task(self.state, task))
-            .is_some_and(|last| last.data().any(|data| data.name == name))
+            .into_iter()
+            .flat_map(SlotRef::data)
+            .any(|used| used.name == data.name && (data.mount.read_only || !used.mount.read_only))
     }
 
     /// Returns true if the successor of `task` waits for the end of `other`, directly or through further tasks.

@@ -122,6 +122,54 @@ fn a_service_of_another_name_waits_although_the_volume_was_shared() {
     assert!(ready_task(&cluster, other).is_none());
 }
 
+/// Returns a cluster in which the first service reads a volume, and the second one fails to leave it.
+fn reader_beside_stuck_writer() -> TestCluster {
+    let mut cluster = running(["data", "data"]);
+    cluster.update(FIRST, |spec| {
+        spec.template.container.mounts[0].read_only = true
+    });
+    play(&mut cluster, 60);
+    fail_to_leave(&mut cluster, SECOND);
+    cluster
+}
+
+#[test]
+fn a_reader_is_updated_while_the_writer_fails_to_leave_the_volume() {
+    let mut cluster = reader_beside_stuck_writer();
+    cluster.update(FIRST, |spec| spec.template.force += 1);
+    play(&mut cluster, 60);
+    assert!(is_updated(&cluster, FIRST));
+
+    crash(&mut cluster, SECOND);
+    assert!(ready_task(&cluster, SECOND).is_some());
+}
+
+#[test]
+fn a_reader_that_becomes_a_writer_takes_the_volume_over() {
+    let mut cluster = reader_beside_stuck_writer();
+    cluster.update(FIRST, with(["data"]));
+    play(&mut cluster, 60);
+    assert!(ready_task(&cluster, FIRST).is_some());
+    assert!(!is_updated(&cluster, FIRST));
+
+    crash(&mut cluster, SECOND);
+    assert!(is_updated(&cluster, FIRST));
+    assert!(ready_task(&cluster, SECOND).is_none());
+}
+
+#[test]
+fn a_reader_that_is_created_again_as_a_writer_waits() {
+    let mut cluster = reader_beside_stuck_writer();
+    let name = cluster.state.services()[&FIRST].spec.name.clone();
+    cluster.apply(vec![Op::RemoveService(FIRST)]);
+    let writer = cluster.service(3, 1, |spec| {
+        with(["data"])(spec);
+        spec.name = name;
+    });
+    play(&mut cluster, 60);
+    assert!(ready_task(&cluster, writer).is_none());
+}
+
 #[test]
 fn a_volume_that_one_transaction_passes_on_is_not_shared() {
     for (first_volume, is_shared) in [("own", false), ("data", true)] {

@@ -4,7 +4,7 @@
 //! case may the last revision that worked start again. Later, the services' configurations no longer show which case it is.
 
 use super::Run;
-use crate::model::{DataSharer, LEVEL_0_7, MountSource, Proven, Service, TaskState, TaskTemplate};
+use crate::model::{DataSharer, LEVEL_0_7, Mount, MountSource, Proven, Service, TaskState};
 use crate::state::Event;
 
 impl Run<'_> {
@@ -24,13 +24,14 @@ impl Run<'_> {
                 continue;
             };
             for other in services.values().filter(|other| other.id != old.id) {
-                if self.has_run_with(other, &data.source)
-                    && !proven.is_shared_with(&other.spec.name, &data.source)
-                {
-                    proven.sharers.push(DataSharer {
-                        service_name: other.spec.name.clone(),
-                        source: name.to_owned(),
-                    });
+                for mount in self.mounts_in_use(other, &data.source) {
+                    if !proven.is_shared_with(&other.spec.name, mount) {
+                        proven.sharers.push(DataSharer {
+                            service_name: other.spec.name.clone(),
+                            source: name.to_owned(),
+                            read_only: mount.read_only,
+                        });
+                    }
                 }
             }
         }
@@ -42,26 +43,28 @@ impl Run<'_> {
             || self.state.released_specs().any(|spec| spec.name == name)
     }
 
-    /// Returns true if a service has mounted a source before this transaction, and a task has started with it.
-    fn has_run_with(&self, service: &Service, source: &MountSource) -> bool {
-        let has_source = |template: &TaskTemplate| {
-            let mounts = &template.container.mounts;
-            mounts.iter().any(|mount| mount.source == *source)
-        };
+    /// Returns the mounts of a source that a service had before this transaction, and with which a task has started.
+    fn mounts_in_use<'s>(&'s self, service: &'s Service, source: &MountSource) -> Vec<&'s Mount> {
         let Some(earlier) = self.before_transaction(service) else {
-            return false;
+            return Vec::new();
         };
-        if !has_source(&earlier.spec.template) {
-            return false;
-        }
+        let mounts = earlier.spec.template.container.mounts.iter();
+        mounts
+            .filter(|mount| mount.source == *source && self.has_run_with(earlier, mount))
+            .collect()
+    }
+
+    /// Returns true if a task of a service has started with the source and the access of a mount.
+    fn has_run_with(&self, service: &Service, mount: &Mount) -> bool {
         self.state
             .tasks_of_service(service.id)
             .filter(|task| task.status.state >= TaskState::Starting)
             .filter(|task| task.status.state != TaskState::Rejected)
             // The history may have tasks from before an earlier handover.
-            .filter(|task| task.is_running() || task.template_revision == earlier.template_revision)
+            .filter(|task| task.is_running() || task.template_revision == service.template_revision)
             .filter_map(|task| self.state.template(task))
-            .any(|template| has_source(template))
+            .flat_map(|template| &template.container.mounts)
+            .any(|used| used.includes(mount))
     }
 
     /// Returns a service as it was before this transaction, or `None` if the transaction has created it.

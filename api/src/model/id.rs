@@ -106,7 +106,30 @@ impl NodeId {
     }
 }
 
+/// Returns true if a container id begins with 12 decimal digits. No new container may get such an id.
+///
+/// These characters are the container's default host name. Resolvers read a name of only digits as a number, so the container
+/// couldn't look up its own address. One in 281 random ids is of this kind.
+#[must_use]
+pub fn gives_numeric_host_name(container_id: &str) -> bool {
+    container_id
+        .bytes()
+        .take(12)
+        .all(|byte| byte.is_ascii_digit())
+}
+
 impl TaskId {
+    /// Returns the id of a new task. It has these random bits, unless its container would get a numeric host name.
+    #[must_use]
+    pub fn for_new_task(bits: u128) -> Self {
+        let mut id = Self(bits);
+        while gives_numeric_host_name(&id.container_id()) {
+            // A large step keeps ids apart that a counter has supplied.
+            id.0 = id.0.wrapping_add(1 << 64);
+        }
+        id
+    }
+
     /// Returns the id of the task's container: 64 hexadecimal digits, like Docker's.
     #[must_use]
     pub fn container_id(self) -> String {

@@ -249,7 +249,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             resources,
             ports: needs.ports.to_vec(),
             traffic: self.traffic(needs.service, &request),
-            ..new_task(needs.service, &run.name, &request, 0, status)
+            ..new_task(needs.service, &run.name, &request, TaskId(0), status)
         };
         let mut ops = request.ops;
         ops.extend(request.on_start);
@@ -296,7 +296,13 @@ impl<'v, 'a> Placer<'v, 'a> {
                 Op::CreateTask(Box::new(Task {
                     node: Some(node),
                     desired: TaskState::Ready,
-                    ..new_task(service, &run.name, &request, (run.ids)(), status)
+                    ..new_task(
+                        service,
+                        &run.name,
+                        &request,
+                        TaskId::for_new_task((run.ids)()),
+                        status,
+                    )
                 }))
             }
             None => shut_down(outgoing.task.id),
@@ -447,7 +453,8 @@ impl<'v, 'a> Placer<'v, 'a> {
                         status,
                     },
                     None => {
-                        let mut task = new_task(service, &name, &request, ids(), status);
+                        let id = TaskId::for_new_task(ids());
+                        let mut task = new_task(service, &name, &request, id, status);
                         task.traffic = self.traffic(service, &request);
                         if request.is_idle {
                             task.desired = TaskState::Pending;
@@ -493,7 +500,7 @@ fn assign(task: Task, pending: Option<&Task>, ids: &mut dyn FnMut() -> u128) -> 
             ports: task.ports,
         },
         _ => Op::CreateTask(Box::new(Task {
-            id: TaskId(ids()),
+            id: TaskId::for_new_task(ids()),
             ..task
         })),
     }
@@ -503,11 +510,11 @@ fn new_task(
     service: &Service,
     name: &Arc<str>,
     request: &TaskRequest<'_>,
-    id: u128,
+    id: TaskId,
     status: TaskStatus,
 ) -> Task {
     Task {
-        id: TaskId(id),
+        id,
         meta: Meta::default(),
         service: service.id,
         service_name: name.clone(),

@@ -139,3 +139,19 @@ fn a_transaction_has_at_most_256_changes() {
         .collect();
     assert_eq!(sizes, [256, 256, 88]);
 }
+
+#[test]
+fn no_new_task_gets_a_numeric_host_name() {
+    // Without a node, the tasks are created as pending ones.
+    for nodes in [0, 2] {
+        let mut cluster = TestCluster::with_nodes(nodes);
+        let service = cluster.service(1, 1_500, |_| {});
+        cluster.settle();
+        let tasks = cluster.tasks(service);
+        assert_eq!(tasks.len(), 1_500);
+        for task in tasks {
+            let host_name = &task.id.container_id()[..12];
+            assert!(host_name.parse::<u64>().is_err(), "{host_name}");
+        }
+    }
+}

@@ -119,12 +119,12 @@ pub fn gives_numeric_host_name(container_id: &str) -> bool {
 }
 
 impl TaskId {
-    /// Returns the id of a new task. It has these random bits, unless its container would get a numeric host name.
+    /// Returns the id for a new task from random bits. Changes the bits if the task's container would get a numeric host name.
     #[must_use]
     pub fn for_new_task(bits: u128) -> Self {
         let mut id = Self(bits);
         while gives_numeric_host_name(&id.container_id()) {
-            // A large step keeps ids apart that a counter has supplied.
+            // Tests take their ids from a counter, so adding 1 would give the id of the next task.
             id.0 = id.0.wrapping_add(1 << 64);
         }
         id

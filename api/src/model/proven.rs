@@ -13,7 +13,8 @@ pub struct Proven {
     /// Slots in which a later revision has started with write access to their data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub written: BTreeSet<u32>,
-    /// Those of these slots in which only one such task has started. The slot leaves `written` if that task changes nothing.
+    /// Slots of `written` in which only one task of a later revision has started, each with that task. If the task changes no
+    /// file, its slot is removed from `written`.
     #[serde(skip)]
     pub only_writers: Vec<SlotWriter>,
     /// The services that have mounted a volume or path at the same time as this one. They don't take it over if a later
@@ -43,7 +44,7 @@ pub struct DataSharer {
     pub service_name: String,
     /// Name of the volume, or the path.
     pub source: String,
-    /// The service has mounted it without write access.
+    /// True if the service has mounted the volume or path without write access.
     pub read_only: bool,
 }
 

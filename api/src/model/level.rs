@@ -28,8 +28,10 @@ pub const LEVEL_0_6: u32 = 8;
 /// Level of 0.7.0: the settings that make a Compose file behave as it does under Docker Compose, stopped services, releases
 /// side by side, automatic updates, and witnesses.
 pub const LEVEL_0_7: u32 = 9;
+/// Level of 0.8.0: consent to the effects of a change, and the settings that make its defaults safe.
+pub const LEVEL_0_8: u32 = 10;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_0_7;
+pub const LEVEL: u32 = LEVEL_0_8;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

@@ -130,6 +130,7 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             closed_subnets: spec.closed_subnets.to_proto(),
             encrypt: spec.encrypt,
             side_by_side: spec.side_by_side,
+            allows_plain: spec.allows_plain,
             name: spec.name.clone(),
         }
     }
@@ -181,6 +182,7 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
             closed_subnets: read("ClusterSpec", "closed_subnets", spec.closed_subnets)?,
             encrypt: spec.encrypt,
             side_by_side: spec.side_by_side,
+            allows_plain: spec.allows_plain,
             name: spec.name,
         })
     }

@@ -49,9 +49,9 @@ samples! {
         version,
         key: key.and_then(|bytes| UnlockKey::from_bytes(&bytes)),
     }),
-    ClusterSpec: (s(), 0..=32u8, s(), s(), s(), s(), 1..=u64::MAX, (s(), s(), s(), 1..=u16::MAX, s(), s(), s(), s(), s(), s(), s())).prop_map(
+    ClusterSpec: (s(), 0..=32u8, s(), s(), s(), s(), 1..=u64::MAX, (s(), s(), s(), 1..=u16::MAX, s(), s(), s(), s(), s(), s(), s(), s())).prop_map(
         |(address_pool, subnet_prefix, heartbeat_ms, dead_after_ms, task_history, worker_exec, cert_expiry_ms,
-          (replace_after_ms, auto_rebalance, strict_workers, data_path_port, gateway_pool, more_address_pools, docker_tuning, closed_subnets, name, encrypt, side_by_side))| Self {
+          (replace_after_ms, auto_rebalance, strict_workers, data_path_port, gateway_pool, more_address_pools, docker_tuning, closed_subnets, name, encrypt, side_by_side, allows_plain))| Self {
             address_pool,
             subnet_prefix,
             heartbeat_ms,
@@ -70,6 +70,7 @@ samples! {
             name,
             encrypt,
             side_by_side,
+            allows_plain,
         },
     ),
     ClusterCa: (s(), s()).prop_map(|(cert_pem, key_pem)| Self { cert_pem, key_pem }),

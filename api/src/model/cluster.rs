@@ -124,6 +124,10 @@ pub struct ClusterSpec {
     /// An upgraded one doesn't, because its programs may be unable to run twice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub side_by_side: bool,
+    /// A user has turned the encryption off. `encrypt` alone doesn't show that, because a switch that fails also sets it to false.
+    /// Needs [`LEVEL_0_8`](super::LEVEL_0_8).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_plain: bool,
 }
 
 /// The link-local addresses. At one of them, a cloud gives out the credentials of the machine.
@@ -150,6 +154,7 @@ impl Default for ClusterSpec {
             name: String::new(),
             encrypt: None,
             side_by_side: false,
+            allows_plain: false,
         }
     }
 }

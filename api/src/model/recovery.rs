@@ -25,6 +25,9 @@ pub struct Recovery {
     pub restores: Vec<Timestamp>,
     /// Last backup that followed a release, between the scheduled ones. Needs [`LEVEL_0_6`](super::LEVEL_0_6).
     pub after_release: Option<BackupNote>,
+    /// `restore --rehearse` has made this cluster, so its tasks can't connect to the outside. Only nodes with
+    /// [`LEVEL_0_8`](super::LEVEL_0_8) may join it.
+    pub is_rehearsal: bool,
 }
 
 /// Separates the name of a series of snapshots from the time of its cluster's restore.
@@ -35,11 +38,12 @@ const RESTORES_MAX: usize = 64;
 /// A restored cluster has the id of the original, which may still run. So it saves its snapshots in series of their own:
 /// neither cluster removes those of the other, or takes them for its latest.
 impl Recovery {
-    /// Records a restore.
+    /// Records a restore. It is no rehearsal, even if the backup is of one.
     pub fn note_restore(&mut self, at: Timestamp) {
         let excess = (self.restores.len() + 1).saturating_sub(RESTORES_MAX);
         self.restores.drain(..excess);
         self.restores.push(at);
+        self.is_rehearsal = false;
     }
 
     /// Returns the end of the names of this cluster's series.

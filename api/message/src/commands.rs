@@ -89,6 +89,7 @@ commands! {
         exec(service): None = "clusterctl exec {} COMMAND";
         exec_with_dump(service): Data = "clusterctl exec -i {} CLIENT < dump";
         image_load(): None = "clusterctl image load -i FILE";
+        image_load_file(file): None = "clusterctl image load -i {}";
         image_ls(): None = "clusterctl image ls";
         image_prune(): None = "clusterctl image prune";
         image_prune_all(node: Option<&str>): None = "clusterctl image prune --all[ --node {}]";

@@ -1,13 +1,12 @@
 //! `env_file:` and `label_file:` of services, whose variables become part of `environment` and `labels`, and the env files of
 //! a whole project.
 
-use super::Lack;
-use super::dotenv::{EnvFile, Format};
+use super::FILE_LIMIT;
+use super::dotenv::Format;
 use super::field::{Field, Report};
-use super::load::{Loader, Reference};
+use super::load::{Loader, Reference, Source};
 use super::merge;
 use super::variables::Variables;
-use super::{FILE_LIMIT, encoding};
 use api::yaml::Position;
 use api::yaml::{Entry, Node, Value, join_path};
 use std::collections::HashMap;
@@ -22,76 +21,43 @@ pub(super) fn add(
     variables: &mut Variables<'_>,
 ) {
     if let Some(source) = loader.read(path, from) {
-        let read = loader.variables(&source, Format::Compose, &|name| variables.get(name));
-        insert(read, variables);
+        add_source(loader, &source, variables);
     }
 }
 
-/// Adds the variables of the file `.env` in a folder, if there is one. Its problems are only warnings, because it may be
-/// meant for another program.
+/// Adds the variables of the file `.env` in a folder, if there is one. A folder of that name, such as a virtual environment of
+/// Python, is ignored.
 pub(super) fn add_default(
     loader: &mut Loader<'_, '_, '_>,
     dir: &Path,
     variables: &mut Variables<'_>,
 ) {
     let path = dir.join(".env");
-    let read = (loader.input.read_file)(&path, FILE_LIMIT);
-    if let Err(error) = &read
-        && matches!(
-            error.kind(),
-            ErrorKind::NotFound | ErrorKind::IsADirectory | ErrorKind::NotADirectory
-        )
-    {
-        return;
-    }
     let name = loader.name(&path);
-    let file = loader.report.add_file(name);
-    let mut warn = |lack, line, text: String| {
-        let at = Position {
-            file,
-            line,
-            column: 1,
-        };
-        loader.report.lacks(lack, at, "", text);
-    };
-    let text = match read {
-        Ok(bytes) if bytes.len() > FILE_LIMIT => {
-            return warn(
-                Lack::Line,
-                0,
-                format!("ignored, because the file is larger than {FILE_LIMIT} bytes"),
-            );
+    match (loader.input.read_file)(&path, FILE_LIMIT) {
+        Ok(bytes) => {
+            if let Some(source) = loader.decode(name, &path, &bytes) {
+                add_source(loader, &source, variables);
+            }
         }
-        Ok(bytes) => encoding::decode(&bytes),
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::IsADirectory | ErrorKind::NotADirectory
+            ) => {}
         Err(error) => {
-            return warn(
-                Lack::Line,
-                0,
-                format!("ignored, because it can't be read: {error}"),
-            );
+            let at = Position {
+                file: loader.report.add_file(name),
+                ..Position::default()
+            };
+            let problem = format!("can't read the file: {error}");
+            loader.report.error(Some(at), "", problem, None);
         }
-    };
-    match text {
-        Ok(text) => {
-            let mut read =
-                super::dotenv::parse(&text, Format::Compose, &|name| variables.get(name));
-            for (line, problem) in read.faults.drain(..) {
-                warn(Lack::Line, line, format!("ignored: {problem}"));
-            }
-            for (line, name) in read.unset.drain(..) {
-                warn(Lack::Variable, line, crate::error::unset_in_file(&name));
-            }
-            insert(read, variables);
-        }
-        Err(wrong) => warn(
-            Lack::Line,
-            wrong.line,
-            format!("ignored, because {}; {}", wrong.problem, encoding::CURE),
-        ),
     }
 }
 
-fn insert(read: EnvFile, variables: &mut Variables<'_>) {
+fn add_source(loader: &mut Loader<'_, '_, '_>, source: &Source, variables: &mut Variables<'_>) {
+    let read = loader.variables(source, Format::Compose, &|name| variables.get(name));
     for variable in read.variables {
         if let Some(value) = variable.value {
             variables.files.insert(variable.name, value);

@@ -165,7 +165,12 @@ fn read_all(input: &Input<'_>, builds: &mut Vec<Build>, report: &mut Report<'_>)
     if sources.len() < input.files.len() {
         return StackSpec::default();
     }
+    let errors_before = loader.report.error_count();
     let variables = variables(&mut loader);
+    // Each variable that a broken env file lacks would cause further errors.
+    if loader.report.error_count() > errors_before {
+        return StackSpec::default();
+    }
     let including = sources.first().map(|source| source.path.clone());
     let project = Project {
         dir: input.base_dir.to_owned(),

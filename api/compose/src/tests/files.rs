@@ -255,17 +255,46 @@ fn problems_of_env_files_are_reported_once() {
             "bad.env:2: ' ' is not allowed in the name of a variable",
         ]
     );
-    // The file .env may be meant for another program.
+}
+
+#[test]
+fn a_broken_default_env_file_is_refused() {
+    let stack = "services: {web: {image: a, environment: ['P=${P:-admin}', 'Q=${Q:?}']}}";
+    for (text, error) in [
+        (
+            "P=\"secret\nQ=1\n",
+            ".env:1: the value of P has a \" that is not closed",
+        ),
+        (
+            "Q=1\nnot valid=2\n",
+            ".env:2: ' ' is not allowed in the name of a variable",
+        ),
+    ] {
+        let files = [("stack.yml", stack), (".env", text)];
+        assert_eq!(errors_of(&files, &["stack.yml"]), [error]);
+    }
+
     let files = [
-        ("stack.yml", "services: {web: {image: $A}}"),
-        (".env", "not valid=2\nA=a\n"),
+        ("stack.yml", "include: [db/stack.yml]"),
+        ("db/stack.yml", "services: {db: {image: a}}"),
+        ("db/.env", "P='secret"),
     ];
-    let (spec, warnings) = Disk(&files).stack(&["stack.yml"], &[]).expect("valid");
-    assert_eq!(spec.services["shop_web"].spec.template.container.image, "a");
+    assert!(errors_of(&files, &["stack.yml"])[0].starts_with("db/.env:1: "));
+}
+
+#[test]
+fn an_unreadable_default_env_file_is_refused_unless_it_is_a_folder() {
+    let read = |kind: io::ErrorKind| {
+        shown(Input {
+            read_file: &|_, _| Err(kind.into()),
+            ..input(&[("stack.yml", &web(""))])
+        })
+    };
     assert_eq!(
-        warnings,
-        [".env:1: ignored: ' ' is not allowed in the name of a variable"]
+        read(io::ErrorKind::PermissionDenied).unwrap_err(),
+        [".env: can't read the file: permission denied"]
     );
+    assert!(read(io::ErrorKind::IsADirectory).is_ok());
 }
 
 #[test]

@@ -50,8 +50,6 @@ pub enum Lack {
         /// The project has the Dockerfile, so its user expects a build.
         has_sources: bool,
     },
-    /// A line that is ignored by mistake.
-    Line,
 }
 
 /// Returns the warning about a variable without a value.

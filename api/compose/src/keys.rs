@@ -2,6 +2,7 @@
 //!
 //! The table of keys in `docs/reference/compose.md` lists the same keys. A test compares them.
 
+pub(super) mod extensions;
 mod nearest;
 mod service;
 
@@ -31,7 +32,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Creates a list of honoured keys.
-    const fn new(honoured: &'static [&'static str]) -> Self {
+    pub const fn new(honoured: &'static [&'static str]) -> Self {
         Self {
             place: Place::Other,
             honoured,
@@ -359,49 +360,12 @@ pub(super) const SERVICE_PAYLOAD: Keys = Keys::new(&["source", "target", "uid", 
 
 pub(super) const EXTERNAL: Keys = Keys::new(&["name"]);
 
-/// Extensions of Uncloud, each with its level and with the way to get the same effect here.
-#[rustfmt::skip]
-const UNCLOUD: [(Place, &str, &str); 5] = [
-    (Place::Top, "x-context", "choose the cluster with --context NAME"),
-    (Place::Service, "x-machines", "write node.hostname==NAME in deploy.placement.constraints, or a label for several nodes"),
-    (Place::Service, "x-ports", "write x-routes: [\"https://HOST -> PORT\"] for HTTP, and ports for TCP and UDP"),
-    (Place::Service, "x-caddy", "write x-routes, which has redirects, headers and authentication"),
-    (Place::Service, "x-pre_deploy", "make the command a service, and name it in depends_on with condition: service_completed_successfully"),
-];
-
-/// Handles a key that its section's reader doesn't know: ignores it with or without a notice, or refuses it. Extensions
-/// (`x-…`) and settings that are switched off are ignored.
+/// Handles a key that its section's reader doesn't know: ignores it with or without a notice, or refuses it. Settings that are
+/// switched off are ignored.
 pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     let key = field.key;
     if key.starts_with("x-") {
-        refuse_limit(report, field, keys);
-        // Ignoring these, like other extensions, would leave the service without its routes.
-        if ["x-route", "x-routes"].contains(&key.to_ascii_lowercase().as_str()) {
-            match keys.place {
-                Place::Top => {}
-                Place::Service => {
-                    report.refuse_with(field, "unknown key", "did you mean x-routes?")
-                }
-                Place::Other => {
-                    let cure = "write x-routes in the service itself, beside image";
-                    report.refuse_with(field, "unknown key", cure);
-                }
-            }
-        }
-        // A mapping at the top level holds an anchor.
-        if let Some((place, _, cure)) = UNCLOUD.iter().find(|(_, known, _)| *known == key)
-            && *place == keys.place
-            && !(*place == Place::Top && field.is_map())
-        {
-            report.warn(field, format!("this key of Uncloud is ignored; {cure}"));
-        }
-        warn_about_top_level_key(report, field, keys);
-        // At the top level, such a key holds an anchor.
-        if keys.place != Place::Top && VOLUME_POLICIES.contains(&key) {
-            let notice = "ignored here; write it below the volume, in the section volumes:";
-            report.warn(field, notice);
-        }
-        return;
+        return extensions::check(report, field, keys);
     }
     if let Some((_, notice)) = keys.ignored.iter().find(|(known, _)| *known == key) {
         if !notice.is_empty() && !field.is_off() {
@@ -419,48 +383,6 @@ pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     match elsewhere(field, keys).or_else(|| nearest(key, &known)) {
         Some(near) => report.refuse_with(field, "unknown key", format!("did you mean {near}?")),
         None => report.refuse(field, "unknown key"),
-    }
-}
-
-/// Warns of a key that would protect the whole stack, if it is misspelled or stands in the wrong place.
-fn warn_about_top_level_key(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
-    const STACK_POLICIES: [&str; 2] = ["x-auto-update", "x-backup-all"];
-    let letters = |key: &str| key.to_ascii_lowercase().replace(['-', '_'], "");
-    let known = STACK_POLICIES
-        .iter()
-        .find(|known| letters(field.key).trim_end_matches('s') == letters(known));
-    match known {
-        Some(known) if keys.place == Place::Top => {
-            report.warn(field, format!("ignored; did you mean {known}?"));
-        }
-        Some(known) => report.warn(
-            field,
-            format!("ignored here; write {known} at the top of the file"),
-        ),
-        None => {}
-    }
-}
-
-/// Refuses an extension that resembles a limit of clients. Ignoring it would admit everyone.
-fn refuse_limit(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
-    #[rustfmt::skip]
-    const WORDS: [&str; 11] = ["allow", "allowed", "allowfrom", "allowedips", "allowlist", "whitelist", "deny", "auth", "basicauth", "forwardauth", "ratelimit"];
-    let is_limit = |word: &str| {
-        let slips = |known: &str| strsim::osa_distance(word, known);
-        WORDS.iter().any(|known| slips(known) <= known.len() / 5)
-    };
-    let key = field.key.trim_start_matches("x-").to_ascii_lowercase();
-    // Other tools have keys such as `x-allow-restart` in a service, and none in a port or a route.
-    let is_strict = [PORT.honoured, ROUTE.honoured].contains(&keys.honoured);
-    let has_limit = key.contains("allow") || key.split(['-', '_']).any(is_limit);
-    if keys.place != Place::Top
-        && (is_limit(&key.replace(['-', '_'], "")) || (is_strict && has_limit))
-    {
-        let cure = match nearest(&key, keys.honoured).filter(|_| is_strict) {
-            Some(near) => format!("did you mean {near}?"),
-            None => "write x-allow in an item of ports, or allow, basic_auth or forward_auth in an item of x-routes".into(),
-        };
-        report.refuse_with(field, "unknown key", cure);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The top level of the file.
 
 use super::field::{Field, Report};
-use super::keys::{self, TOP};
+use super::keys::{self, SERVICE, TOP};
 use super::networks::{self, Networks};
 use super::payloads::{self, Payloads};
 use super::service::{self, Peers, Scope, build::Build, depends_on, deploy};
@@ -159,6 +159,9 @@ fn read_services<'n>(
     let mut depends_on = BTreeMap::new();
     let mut without_restart = BTreeSet::new();
     for field in services {
+        if keys::extensions::refuse_as_name(report, &field, &SERVICE) {
+            continue;
+        }
         if !seen.insert(field.key.to_lowercase()) {
             report.refuse_with(
                 &field,

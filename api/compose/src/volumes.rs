@@ -66,6 +66,9 @@ pub(super) fn read(report: &mut Report<'_>, section: &Field<'_>, input: &Input<'
     };
     let mut keys: BTreeMap<String, Volume> = BTreeMap::new();
     for field in fields {
+        if keys::extensions::refuse_as_name(report, &field, &VOLUME) {
+            continue;
+        }
         let mut volume = read_one(report, &field, input);
         if volume.name.is_empty() {
             volume.name = if volume.is_external {
@@ -132,7 +135,8 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
             "labels" => volume.labels = super::labels::read(report, &key),
             "x-backup" => backup::read(report, &key, input.stack, &mut volume.policy),
             "x-standby" => volume.policy.standby = super::standby::read(report, &key),
-            other if other.starts_with("x-") => warn_if_misspelled(report, &key),
+            // `read_plugin` has read it.
+            "x-shared" => {}
             _ => keys::refuse(report, &key, &VOLUME),
         }
     }
@@ -158,19 +162,6 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
         volume.labels.insert(SHARED_LABEL.into(), "true".into());
     }
     volume
-}
-
-/// Warns of an extension that resembles a policy, since the volume would stay unprotected.
-fn warn_if_misspelled(report: &mut Report<'_>, key: &Field<'_>) {
-    let near = keys::nearest(key.key, &keys::VOLUME_POLICIES);
-    if let Some(near) = near.filter(|near| near != key.key) {
-        report.lacks(
-            crate::Lack::Line,
-            key.at,
-            &key.path,
-            format!("ignored; did you mean {near}?"),
-        );
-    }
 }
 
 /// Reads `driver:`, and checks the keys that depend on it. Returns the value of `x-shared:`.

@@ -26,6 +26,8 @@ pub struct Node {
     pub at: Position,
     pub value: Value,
     pub merge: Merge,
+    /// The value is written with an anchor (`&name`) at this place. False for an alias of it.
+    pub is_anchor: bool,
 }
 
 /// Effect of a value on the same key of an earlier file or of an extended service.
@@ -68,6 +70,7 @@ impl Node {
             at,
             value,
             merge: Merge::Rules,
+            is_anchor: false,
         }
     }
 
@@ -107,6 +110,16 @@ impl Node {
             Value::Bool(value) => Some(value.to_string()),
             _ => None,
         }
+    }
+
+    /// Returns true if the value, or one inside it, has an anchor.
+    pub fn has_anchor(&self) -> bool {
+        self.is_anchor
+            || match &self.value {
+                Value::List(items) => items.iter().any(Self::has_anchor),
+                Value::Map(entries) => entries.iter().any(|entry| entry.node.has_anchor()),
+                _ => false,
+            }
     }
 
     /// Returns the number of values in the tree, where a long text counts as several.

@@ -173,6 +173,7 @@ impl<'t> Reader<'t, '_> {
                 return too_much(self);
             }
             self.anchors.insert(anchor, (node.clone(), depth));
+            node.is_anchor = true;
         }
         Ok((node, depth))
     }

@@ -3,6 +3,7 @@
 use super::build_contexts::{self, BuildContext};
 use super::{Scope, hosts, image};
 use crate::field::{Field, Report};
+use crate::keys::{Keys, extensions};
 use crate::{Lack, labels, paths};
 use api::model::{ContainerSpec, Labels, PayloadData, PullPolicy};
 use api::yaml::shorten;
@@ -185,7 +186,7 @@ fn settings(
                 report.warn(key, "ignored: builds use the node's own cache")
             }
             "platforms" => report.warn(key, "ignored: the image is built for the node's platform"),
-            other if other.starts_with("x-") => {}
+            other if other.starts_with("x-") => extensions::check(report, key, &Keys::new(&[])),
             other => unsupported = Some(format!("the key {} is not supported", shorten(other))),
         }
     }

@@ -142,10 +142,6 @@ pub(super) fn read<'n>(
                 .mode
                 .scale(key.number(report, 0, u32::MAX).unwrap_or(1)),
             "deploy" => deploy::read(report, key, field, &mut spec),
-            // Ignoring it, like other extensions, would run the job without end.
-            "x-schedule" => {
-                report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
-            }
             "x-auto-update" => is_updated = key.flag(report).unwrap_or(true),
             "x-assets" => {
                 let folders = key.strings(report, "the path of a folder");

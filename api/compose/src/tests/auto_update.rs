@@ -68,11 +68,3 @@ fn each_mistake_is_one_error_with_its_key() {
         assert!(errors.len() == 1 && errors[0].contains(error), "{errors:?}");
     }
 }
-
-#[test]
-fn a_key_that_would_do_nothing_gets_a_warning() {
-    let (_, misspelled) = read_file(&file("x-autoupdate: {schedule: '@daily'}")).unwrap();
-    assert!(misspelled[0].contains("did you mean x-auto-update?"));
-    let (_, misplaced) = taken(&web("x-backup-all: {to: a}"));
-    assert!(misplaced[0].contains("at the top of the file"));
-}

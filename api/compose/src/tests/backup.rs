@@ -85,14 +85,6 @@ fn each_mistake_is_one_error_with_its_key() {
 }
 
 #[test]
-fn a_key_that_would_make_no_backup_gets_a_warning() {
-    let (_, misspelled) = read_file(&file("x-backups: {to: a}")).unwrap();
-    assert!(misspelled[0].contains("did you mean x-backup?"));
-    let (_, misplaced) = taken(&web("x-backup: {to: a}"));
-    assert!(misplaced[0].contains("write it below the volume"));
-}
-
-#[test]
 fn each_key_needs_the_level_of_its_release() {
     for (keys, feature) in [
         ("stop: true", Feature::VOLUME_POLICIES),

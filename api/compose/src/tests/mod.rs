@@ -6,6 +6,7 @@ mod build;
 mod containers;
 mod depends_on;
 mod errors;
+mod extensions;
 mod files;
 mod forms;
 mod honoured;

@@ -211,7 +211,6 @@ impl Checkout {
             Some(Lack::Build { .. }) => {
                 "correct that, or remove build: to run the image as it is".into()
             }
-            Some(Lack::Line) => "correct that line".into(),
         };
         bail!(message!("{warning}. Nothing was deployed").and(cure))
     }

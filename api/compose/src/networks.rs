@@ -11,6 +11,12 @@ use api::model::NetworkSpec;
 use api::yaml::shorten;
 use std::collections::BTreeMap;
 
+/// Key of the network of the services that name none.
+pub(super) const DEFAULT: &str = "default";
+/// Key of the network that stands for Docker's default bridge. As under Docker, its services reach each other, and only the published
+/// ports of the stack's other services.
+pub(super) const BRIDGE: &str = "default-bridge";
+
 /// Networks that Docker makes on each machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Predefined {
@@ -18,7 +24,7 @@ pub(super) enum Predefined {
     Host,
     /// The loopback interface only.
     None,
-    /// Replaced by the stack's default network.
+    /// Replaced by the stack's network [`BRIDGE`].
     Bridge,
 }
 
@@ -95,9 +101,6 @@ pub(super) fn read(report: &mut Report<'_>, section: &Field<'_>, stack: &str) ->
             _ => None,
         };
         if let Some(predefined) = predefined.filter(|_| is_external) {
-            if predefined == Predefined::Bridge {
-                report.warn(&field, BRIDGE);
-            }
             networks.predefined.insert(field.key.into(), predefined);
             continue;
         }
@@ -133,9 +136,6 @@ pub(super) fn read(report: &mut Report<'_>, section: &Field<'_>, stack: &str) ->
     }
     networks
 }
-
-/// Notice for Docker's network `bridge`.
-pub(super) const BRIDGE: &str = "the stack's default network is used instead of Docker's bridge, which is a network of one machine";
 
 /// Returns a network and whether it is external. The name is empty if the file gives none.
 fn read_one(report: &mut Report<'_>, field: &Field<'_>) -> (NetworkSpec, bool) {

@@ -154,7 +154,7 @@ fn read_services<'n>(
     }
     // DNS ignores case.
     let mut seen = BTreeSet::new();
-    let mut uses_default = false;
+    let mut implicit_networks = BTreeSet::new();
     let mut urls = BTreeMap::new();
     let mut depends_on = BTreeMap::new();
     let mut without_restart = BTreeSet::new();
@@ -190,7 +190,7 @@ fn read_services<'n>(
         if let Some(build) = read.build {
             build.add_to(builds);
         }
-        uses_default |= read.default_network;
+        implicit_networks.extend(read.implicit_networks);
         depends_on.insert(field.key, read.depends_on);
         if !read.has_restart {
             without_restart.insert(full.clone());
@@ -218,8 +218,9 @@ fn read_services<'n>(
     }
     end_awaited_services(spec, &without_restart);
     let_helpers_finish(spec, &without_restart);
-    if uses_default && !scope.networks.has("default") {
-        let name = scope.networks.full_name("default", scope.input.stack);
+    implicit_networks.retain(|key| !scope.networks.has(key));
+    for key in implicit_networks {
+        let name = scope.networks.full_name(key, scope.input.stack);
         if scope.networks.is_taken(&name) {
             report.refuse_with(
                 section,

@@ -64,8 +64,8 @@ impl Scope<'_, '_> {
 /// A service as written in the file.
 pub(super) struct Read<'n> {
     pub service: StackService,
-    /// True if the service joins the stack's default network.
-    pub default_network: bool,
+    /// Keys of the joined networks that need no declaration.
+    pub implicit_networks: Vec<&'static str>,
     /// True if the service sets `restart` or `deploy.restart_policy`.
     pub has_restart: bool,
     /// False if the service has `x-auto-update: false`.
@@ -267,7 +267,7 @@ pub(super) fn read<'n>(
             has_default_parallelism: lacks_key(update, "parallelism"),
             spec,
         },
-        default_network: joined.default_network,
+        implicit_networks: joined.implicit,
         depends_on,
         routes: routes.cloned(),
         build,

@@ -4,7 +4,7 @@ use super::{Scope, networks};
 use crate::field::{Field, Report};
 use crate::keys;
 use crate::names;
-use crate::networks::{BRIDGE, Predefined};
+use crate::networks::{BRIDGE, DEFAULT, Predefined};
 use api::model::{NetworkMode, ServiceSpec};
 use api::yaml::{Value, shorten};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,8 @@ pub(super) struct Joined<'n> {
     pub names: BTreeMap<String, Vec<String>>,
     /// Fixed addresses of the service, by the network's full name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
-    /// True if the service joins the stack's default network.
-    pub default_network: bool,
+    /// Keys of the joined networks that need no declaration.
+    pub implicit: Vec<&'static str>,
     /// Service whose interfaces this one shares, and the field that says so.
     pub shares: Option<(&'n str, Field<'n>)>,
 }
@@ -34,29 +34,35 @@ pub(super) fn read<'n>(
     let find = |name| fields.iter().find(|key| key.key == name && !key.is_null());
     let mut joined = Joined::default();
     let memberships = find("networks").map(|key| networks::read(scope, key, report));
+    let mut fallback = DEFAULT;
     if let Some(key) = find("network_mode") {
         (spec.template.network_mode, joined.shares) = mode(scope, service.key, key, report);
+        if key.node.value.text() == Some("bridge") {
+            fallback = BRIDGE;
+        }
+        if (fallback == BRIDGE || !spec.template.network_mode.is_default())
+            && let Some(other) = find("networks").filter(|key| !key.is_off())
+        {
+            report.refuse_with(
+                other,
+                "a service with a network_mode joins no networks",
+                "remove networks or network_mode",
+            );
+        }
         if !spec.template.network_mode.is_default() {
-            if let Some(other) = find("networks").filter(|key| !key.is_off()) {
-                report.refuse_with(
-                    other,
-                    "a service with a network_mode joins no networks",
-                    "remove networks or network_mode",
-                );
-            }
             return joined;
         }
     }
     let mut memberships = memberships.unwrap_or_default();
     if memberships.is_empty() {
-        memberships.insert("default".to_owned(), networks::Membership::default());
+        memberships.insert(fallback.to_owned(), networks::Membership::default());
     }
     let count = memberships.len();
     let more = more_names(scope, service.key, fields, report);
     for (key, membership) in memberships {
         let key = match scope.networks.predefined(&key) {
             None => key,
-            Some(Predefined::Bridge) => "default".into(),
+            Some(Predefined::Bridge) => BRIDGE.into(),
             Some(alone) => {
                 let (mode, name) = match alone {
                     Predefined::Host => (NetworkMode::Host, "host"),
@@ -73,7 +79,8 @@ pub(super) fn read<'n>(
                 continue;
             }
         };
-        joined.default_network |= key == "default";
+        let implicit = [DEFAULT, BRIDGE].into_iter();
+        joined.implicit.extend(implicit.filter(|name| *name == key));
         let full = scope.networks.full_name(&key, scope.input.stack);
         if let Some(address) = membership.address {
             joined.addresses.insert(full.clone(), address);
@@ -142,16 +149,15 @@ fn mode<'n>(
     report: &mut Report<'_>,
 ) -> (NetworkMode, Option<(&'n str, Field<'n>)>) {
     let text = key
-        .text(report, "host, none or service:NAME")
+        .text(report, "host, none, bridge or service:NAME")
         .unwrap_or_default();
     let other = text
         .strip_prefix("service:")
         .or_else(|| text.strip_prefix("container:"));
     match (text, other) {
-        ("" | "default", _) => {}
+        ("" | "default" | "bridge", _) => {}
         ("host", _) => return (NetworkMode::Host, None),
         ("none", _) => return (NetworkMode::None, None),
-        ("bridge", _) => report.warn(key, BRIDGE),
         (_, Some(name)) => match scope.services.find(name) {
             Some(found) if found != own => {
                 let full = scope.full_name(found);

@@ -168,11 +168,7 @@ services:
         spec.services["shop_web"].spec.depends_on[0].service,
         "shop_vpn"
     );
-    assert!(
-        warnings
-            .iter()
-            .any(|line| line.contains("old.network_mode"))
-    );
+    assert_eq!(warnings, [""; 0]);
     for (text, want) in [
         (
             "network_mode: host\nnetworks: [default]",
@@ -440,4 +436,27 @@ fn spaces_around_the_equals_sign_stay_as_written() {
             "stack.yml:4: services.web.environment[0]: the name \"LEVEL \" contains the space beside it; write KEY=value if you don't mean that"
         ]
     );
+}
+
+#[test]
+fn dockers_bridge_is_a_network_apart_from_the_default_one() {
+    let text = "
+services:
+  db: {image: a}
+  old: {image: a, network_mode: bridge, ports: ['8080:80']}
+  named: {image: a, networks: [bridge]}
+networks: {bridge: {external: true}}";
+    let (spec, _) = all(text);
+    for (service, network) in [
+        ("shop_db", "shop_default"),
+        ("shop_old", "shop_default-bridge"),
+        ("shop_named", "shop_default-bridge"),
+    ] {
+        assert!(spec.services[service].networks.keys().eq([network]));
+        assert!(spec.networks.contains_key(network));
+    }
+    assert_eq!(spec.services["shop_old"].spec.ingress_ports.len(), 1);
+
+    let errors = refused(&web("network_mode: bridge\nnetworks: [default]"));
+    assert!(errors[0].ends_with("remove networks or network_mode"));
 }

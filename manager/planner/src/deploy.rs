@@ -12,6 +12,7 @@ mod changes;
 pub mod cluster_at;
 mod dependents;
 mod hidden;
+mod internal_ports;
 mod order;
 mod partial;
 mod payloads;
@@ -254,7 +255,9 @@ fn build(
     let mut plan = Plan::new(state, at, is_new);
     plan.resumes = true;
     plan.watch = watch::of_file(spec);
-    let completed = partial::completed(state, spec)?;
+    let mut completed = partial::completed(state, spec)?;
+    plan.reply
+        .add_remarks(internal_ports::close(state, completed.to_mut()));
     let spec = &*policies::for_level(state, completed);
     plan.stack(spec);
     plan.removals(spec, !is_new);

@@ -30,18 +30,13 @@ pub(super) fn warn(
         return;
     }
     let own = &scope.networks.own;
-    let is_internal = !networks.is_empty()
-        && networks
-            .keys()
-            .all(|name| own.get(name).is_some_and(|network| network.internal));
     let subnets: Vec<Ipv4Net> = networks
         .keys()
         .filter_map(|name| own.get(name)?.subnet)
         .collect();
     let container = &spec.template.container;
     for key in keys {
-        let warnings = match key.key {
-            "ports" if is_internal => open_ports(spec),
+        let warnings: Vec<String> = match key.key {
             "environment" => container
                 .env
                 .iter()
@@ -64,21 +59,6 @@ pub(super) fn warn(
             report.warn(key, text);
         }
     }
-}
-
-/// Returns a warning for each port that admits everyone. Docker publishes no port of a container with only internal networks.
-fn open_ports(spec: &ServiceSpec) -> Vec<String> {
-    spec.published()
-        .filter(|(port, allow)| allow.is_none() && !port.addr.is_some_and(|addr| addr.is_loopback()))
-        .map(|(port, _)| {
-            format!(
-                "port {}/{} is published to everyone, although all networks of the service are internal and Docker would keep it \
-                 closed; remove the port, or limit it with x-allow",
-                port.target,
-                port.protocol.as_str()
-            )
-        })
-        .collect()
 }
 
 /// Returns a warning if a value has an address that only Docker's networks have. `subnets` are those that the file sets for the

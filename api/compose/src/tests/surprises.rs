@@ -3,30 +3,11 @@
 use super::{taken, web};
 
 const NETWORKS: &str = "networks:
-  back: {internal: true}
   fixed: {ipam: {config: [{subnet: 172.20.0.0/24}]}}
 ";
 
 fn warnings(lines: &str) -> Vec<String> {
     taken(&(web(lines) + NETWORKS)).1
-}
-
-#[test]
-fn an_open_port_on_internal_networks_gets_a_warning() {
-    assert_eq!(
-        warnings("ports: ['15432:5432']\nnetworks: [back]"),
-        [
-            "stack.yml:4: services.web.ports: port 5432/tcp is published to everyone, although all networks of the service are \
-             internal and Docker would keep it closed; remove the port, or limit it with x-allow"
-        ]
-    );
-    for lines in [
-        "ports: ['15432:5432']\nnetworks: [back, default]",
-        "ports: ['127.0.0.1:15432:5432']\nnetworks: [back]",
-        "ports: [{target: 5432, published: 15432, x-allow: [192.0.2.7]}]\nnetworks: [back]",
-    ] {
-        assert_eq!(warnings(lines), [""; 0], "{lines}");
-    }
 }
 
 #[test]

@@ -138,13 +138,8 @@ fn dockers_own_networks_are_known() {
     assert_eq!(warnings, Vec::<String>::new());
     let (spec, warnings) = all(&outside("bridge"));
     assert_eq!(spec.external_networks, Vec::<String>::new());
-    assert_eq!(spec.networks.keys().collect::<Vec<_>>(), ["shop_default"]);
-    assert_eq!(
-        warnings,
-        [
-            "stack.yml:5: networks.outside: the stack's default network is used instead of Docker's bridge, which is a network of one machine"
-        ]
-    );
+    assert!(spec.networks.keys().eq(["shop_default-bridge"]));
+    assert_eq!(warnings, Vec::<String>::new());
 }
 
 #[test]

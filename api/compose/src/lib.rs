@@ -192,7 +192,7 @@ fn read_all(input: &Input<'_>, builds: &mut Vec<Build>, report: &mut Report<'_>)
         loader.report.services = names.collect();
     }
     let profiles = active_profiles(input, variables);
-    profiles::select(&mut root, &profiles, loader.report);
+    let inactive = profiles::select(&mut root, &profiles, loader.report);
     env_file::resolve(&mut loader, &mut root, variables);
     let env = |name: &str| variables.get(name);
     let input = Input {
@@ -202,7 +202,12 @@ fn read_all(input: &Input<'_>, builds: &mut Vec<Build>, report: &mut Report<'_>)
         env: &env,
         ..*input
     };
-    stack::read(&input, &root, builds, report)
+    let mut spec = stack::read(&input, &root, builds, report);
+    spec.inactive = inactive
+        .iter()
+        .map(|key| format!("{}_{key}", input.stack))
+        .collect();
+    spec
 }
 
 /// Returns the caller's variables and those of the env files.

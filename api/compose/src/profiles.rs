@@ -1,4 +1,4 @@
-//! `profiles:` of services. A service with profiles is part of the stack only while one of them is active.
+//! `profiles:` of services. A service with profiles is deployed only while one of them is active.
 
 use super::field::{Field, Report};
 use api::yaml::{Node, Value, join_path, shorten};
@@ -12,7 +12,7 @@ pub(super) struct Active {
 }
 
 impl Active {
-    /// Returns the advice that activates one more profile. The option would replace those of the variable, and so remove their services.
+    /// Returns the advice that activates one more profile. The option would replace those of the variable.
     fn advice(&self, profile: &str) -> String {
         if self.is_from_variable && !self.names.is_empty() {
             format!("add {profile} to COMPOSE_PROFILES")
@@ -22,17 +22,17 @@ impl Active {
     }
 }
 
-/// Removes the services without an active profile, and the key `profiles` from the others.
-pub(super) fn select(root: &mut Node, active: &Active, report: &mut Report<'_>) {
+/// Removes the services without an active profile, and the key `profiles` from the others. Returns the keys of the removed ones.
+pub(super) fn select(root: &mut Node, active: &Active, report: &mut Report<'_>) -> Vec<String> {
     let services = root
         .entries_mut()
         .iter_mut()
         .find(|section| section.key == "services");
     let Some(section) = services else {
-        return;
+        return Vec::new();
     };
     let (at, Value::Map(services)) = (section.at, &mut section.node.value) else {
-        return;
+        return Vec::new();
     };
     // The advice that would activate each removed service.
     let mut removed: BTreeMap<String, String> = BTreeMap::new();
@@ -70,7 +70,7 @@ pub(super) fn select(root: &mut Node, active: &Active, report: &mut Report<'_>) 
             cure,
         );
         section.node.value = Value::Broken;
-        return;
+        return Vec::new();
     }
     for service in services {
         check_dependencies(
@@ -80,6 +80,7 @@ pub(super) fn select(root: &mut Node, active: &Active, report: &mut Report<'_>) 
             report,
         );
     }
+    removed.into_keys().collect()
 }
 
 fn names(report: &mut Report<'_>, field: &Field<'_>) -> Option<Vec<String>> {

@@ -8,7 +8,7 @@
 
 use super::{
     BackupOptions, BackupPolicy, ContainerSpec, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5,
-    LEVEL_0_6, LEVEL_0_7, Mount, Resources, ServiceSpec, StackSpec, VolumePolicy,
+    LEVEL_0_6, LEVEL_0_7, LEVEL_0_8, Mount, Resources, ServiceSpec, StackSpec, VolumePolicy,
 };
 use std::fmt;
 
@@ -75,6 +75,8 @@ impl Feature {
     pub const OUTDATED_IMAGES: Self = Self::new(LEVEL_0_7, "image outdated");
     pub const WITNESS: Self = Self::new(LEVEL_0_7, "--witness");
     pub const SEVERAL_LOGS: Self = Self::new(LEVEL_0_7, "logs of several services");
+
+    pub const INACTIVE_PROFILES: Self = Self::new(LEVEL_0_8, "keeping the services of an inactive profile");
 }
 
 /// Refusal of a feature that the cluster's level doesn't cover.
@@ -142,6 +144,7 @@ impl StackSpec {
         features.push(Feature::BACKUP_ALL.used_if(self.backup_all.is_some()));
         features.push(Feature::AUTO_UPDATE.used_if(self.auto_update.is_some()));
         features.push(Feature::PARTIAL_DEPLOY.used_if(!self.only.is_empty()));
+        features.push(Feature::INACTIVE_PROFILES.used_if(!self.inactive.is_empty()));
         newest(&features)
     }
 }

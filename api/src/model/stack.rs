@@ -58,13 +58,23 @@ pub struct StackSpec {
     /// Full names of the services that the deploy changes; empty for all. The stack's other services stay as they are.
     #[serde(skip)]
     pub only: Vec<String>,
+    /// Full names of the file's services whose profiles are not active. `services` lacks them. Those that exist stay as they are.
+    #[serde(skip)]
+    pub inactive: Vec<String>,
 }
 
 impl StackSpec {
     /// Returns true if the deploy takes a service from the file.
     #[must_use]
     pub fn deploys(&self, service: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|name| name == service)
+        let is_chosen = self.only.is_empty() || self.only.iter().any(|name| name == service);
+        is_chosen && !self.is_inactive(service)
+    }
+
+    /// Returns true if the file has a service, but none of its profiles is active.
+    #[must_use]
+    pub fn is_inactive(&self, service: &str) -> bool {
+        self.inactive.iter().any(|name| name == service)
     }
 
     /// Returns the configurations that the deploy takes from the file.

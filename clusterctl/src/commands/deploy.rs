@@ -12,6 +12,7 @@ mod outcome;
 mod overrides;
 pub mod path_notes;
 pub mod plan;
+mod profiles;
 mod project;
 pub mod report;
 
@@ -35,7 +36,8 @@ use report::Report;
 /// Deploy a new stack from Compose files, or update an existing stack
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Services that are not in the files are removed from the stack. Deploying unchanged files changes nothing, unless an image is newer.
+Services that are not in the files are removed from the stack. Those of inactive profiles stay as they are.
+Deploying unchanged files changes nothing, unless an image is newer.
 
 Examples:
   clusterctl deploy -c flask-redis.yml shop
@@ -87,7 +89,7 @@ pub struct Args {
     /// Also wait until all jobs have completed
     #[arg(long, conflicts_with = "detach")]
     wait_jobs: bool,
-    /// Remove services that are not in the files, which is always done
+    /// Also remove the services whose profiles are not active
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -208,6 +210,7 @@ async fn deploy(
         false => Notices::of_stack(client, &name).await,
     };
     spec.only = only::services(&spec, &args.only)?;
+    profiles::choose_kept(client, &mut spec, args.prune).await?;
     // The folder of a checkout doesn't last.
     let folder = match checkout {
         Some(_) => String::new(),

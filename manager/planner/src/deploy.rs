@@ -18,6 +18,7 @@ mod partial;
 mod payloads;
 mod policies;
 mod ports;
+mod profiles;
 mod release;
 mod removals;
 pub mod removed_stack;
@@ -258,6 +259,7 @@ fn build(
     let mut completed = partial::completed(state, spec)?;
     plan.reply
         .add_remarks(internal_ports::close(state, completed.to_mut()));
+    plan.keep_profiles(completed.to_mut())?;
     let spec = &*policies::for_level(state, completed);
     plan.stack(spec);
     plan.removals(spec, !is_new);

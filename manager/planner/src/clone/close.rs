@@ -99,6 +99,12 @@ impl Closer<'_> {
     pub fn close(&self) -> Closed {
         let mut closed = Closed::default();
         closed.stack.name = self.name.into();
+        closed.stack.inactive = self
+            .file
+            .inactive
+            .iter()
+            .map(|name| self.own(name))
+            .collect();
         let is_kept = |service: &&StackService| {
             service.spec.schedule.is_none()
                 && !self

@@ -57,7 +57,7 @@ pub fn changes(
         .filter(|name| !listed.contains(name))
         .collect();
     // The reply of a partial deploy lacks the objects of the other services.
-    if spec.only.is_empty() {
+    if spec.only.is_empty() && super::profiles::kept(before, spec).is_empty() {
         changes.extend(
             unused
                 .iter()

@@ -17,6 +17,9 @@ impl Plan {
             old.is_some() && old != revision(state, name)
         };
         for (name, service) in &spec.services {
+            if spec.is_inactive(name) {
+                continue;
+            }
             let mut on = service.spec.depends_on.iter();
             let is_due = on.any(|on| on.restart && is_replaced(&self.state, &on.service));
             if !is_due || is_replaced(&self.state, name) || revision(before, name).is_none() {

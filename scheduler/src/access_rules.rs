@@ -1,5 +1,9 @@
 //! Keeps the access rules of a failed version when the cluster returns from it. A bad image must not bring a revoked password back.
 
+mod sites;
+
+pub use sites::Sites;
+
 use api::model::{PortAccess, Route, ServiceSpec};
 use ipnet::IpNet;
 
@@ -8,8 +12,13 @@ pub fn keep(earlier: &mut [ServiceSpec], failed: &[&ServiceSpec]) {
     for spec in earlier.iter_mut() {
         keep_port_limits(spec, failed);
     }
-    for route in failed.iter().flat_map(|spec| &spec.routes) {
-        keep_route(earlier, route);
+    let mut routes: Vec<&Route> = failed.iter().flat_map(|spec| &spec.routes).collect();
+    let sites: Sites<'_> = routes.iter().copied().collect();
+    // A site comes first, so that the paths which inherit its rules need no copies of them.
+    routes.sort_by_key(|route| (!route.host.starts_with('*'), route.path.len()));
+    for route in routes {
+        keep_inheritance(earlier, route);
+        keep_route(earlier, &sites.in_force(route));
     }
 }
 
@@ -38,17 +47,31 @@ fn keep_port_limits(earlier: &mut ServiceSpec, failed: &[&ServiceSpec]) {
     earlier.port_access = limits;
 }
 
+/// Lets a path that the failed version has put under the rules of its site stay there.
+fn keep_inheritance(earlier: &mut [ServiceSpec], failed: &Route) {
+    let routes = earlier.iter_mut().flat_map(|spec| &mut spec.routes);
+    for route in routes.filter(|route| failed.inherits() && route.is_at(failed)) {
+        route.public = failed.public;
+    }
+}
+
 /// Guards the route that serves the URL of a `failed` one after the return.
 fn keep_route(earlier: &mut [ServiceSpec], failed: &Route) {
     let routes = earlier.iter().flat_map(|spec| &spec.routes);
     let serving = routes
+        .clone()
         .filter(|route| route.covers(failed))
         .max_by_key(|route| (route.host == failed.host, route.path.len()));
     let Some(serving) = serving.cloned() else {
         return;
     };
-    let guarded = with_guards(&serving, failed);
-    if guarded == serving {
+    let mut in_force = serving.clone();
+    if serving.inherits() {
+        let sites: Sites<'_> = routes.collect();
+        in_force = sites.in_force(&serving).into_owned();
+    }
+    let guarded = with_guards(&in_force, failed);
+    if guarded == in_force {
         return;
     }
     for spec in earlier {
@@ -58,6 +81,7 @@ fn keep_route(earlier: &mut [ServiceSpec], failed: &Route) {
             Some(_) => spec.routes.push(Route {
                 host: failed.host.clone(),
                 path: failed.path.clone(),
+                public: failed.public,
                 ..guarded.clone()
             }),
             None => {}
@@ -143,5 +167,33 @@ mod tests {
             ("/admin", &["10.2.0.0/16"]),
         ]);
         assert_eq!(earlier, [expected]);
+    }
+
+    #[test]
+    fn a_return_compares_the_rules_that_paths_inherit() {
+        let inheriting = |mut spec: ServiceSpec| {
+            for route in &mut spec.routes[1..] {
+                route.public = Some(false);
+            }
+            spec
+        };
+        let office: &[&str] = &["10.1.0.0/16"];
+        let company: &[&str] = &["10.0.0.0/8"];
+        for (earlier, failed, expected) in [
+            (&[][..], company, &[][..]),
+            (company, &[][..], office),
+            (&[][..], &[][..], &[][..]),
+        ] {
+            let mut earlier = [inheriting(site(&[("", office), ("/a", earlier)]))];
+            let failed = inheriting(site(&[("", office), ("/a", failed)]));
+            keep(&mut earlier, &[&failed]);
+            let expected = inheriting(site(&[("", office), ("/a", expected)]));
+            assert_eq!(earlier, [expected]);
+        }
+
+        let mut earlier = [site(&[("", office), ("/a", &[])])];
+        let failed = inheriting(earlier[0].clone());
+        keep(&mut earlier, &[&failed]);
+        assert_eq!(earlier, [failed]);
     }
 }

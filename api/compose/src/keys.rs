@@ -115,6 +115,7 @@ pub(super) const ROUTE: Keys = Keys::new(&[
     "compress",
     "task_https",
     "health_path",
+    "public",
 ]);
 
 /// Keys that limit the clients of a port or a route.

@@ -77,6 +77,7 @@ impl Feature {
     pub const SEVERAL_LOGS: Self = Self::new(LEVEL_0_7, "logs of several services");
 
     pub const INACTIVE_PROFILES: Self = Self::new(LEVEL_0_8, "keeping the services of an inactive profile");
+    pub const INHERITED_ACCESS: Self = Self::new(LEVEL_0_8, "public in a route");
 }
 
 /// Refusal of a feature that the cluster's level doesn't cover.
@@ -191,6 +192,7 @@ impl ServiceSpec {
             route_option.map(|key| Feature::new(LEVEL_0_3, key)),
             Feature::PORT_ACCESS.used_if(!port_access.is_empty()),
             Feature::HEALTH_PATH.used_if(self.has_health_path()),
+            Feature::INHERITED_ACCESS.used_if(routes.iter().any(|route| route.public.is_some())),
         ])
     }
 }

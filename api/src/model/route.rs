@@ -116,6 +116,10 @@ pub struct Route {
     /// Path and query that a new task must answer before it is ready. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health_path: Option<String>,
+    /// With `false`, a route for a path inherits the access rules of its site. The leader sets that value unless the user has chosen
+    /// one, so it is absent only in a path route from before [`LEVEL_0_8`](super::LEVEL_0_8), which inherits nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<bool>,
 }
 
 /// A service that admits or refuses the requests of a route.
@@ -154,6 +158,18 @@ impl Route {
         let rest = other.path.strip_prefix(&self.path);
         (self.host == other.host || (domain.is_some() && self.host.strip_prefix("*.") == domain))
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Returns true if the route gets each of `allow`, `basic_auth` and `forward_auth` that it doesn't set from its site.
+    #[must_use]
+    pub fn inherits(&self) -> bool {
+        self.public == Some(false) && !self.path.is_empty()
+    }
+
+    /// Returns true if the route itself sets `allow`, `basic_auth` or `forward_auth`.
+    #[must_use]
+    pub fn has_access_rules(&self) -> bool {
+        !self.allow.is_empty() || self.basic_auth.is_some() || self.forward_auth.is_some()
     }
 
     /// Returns true if both routes have the same host and path.

@@ -214,6 +214,7 @@ pub fn describe(route: &Route) -> String {
             (!route.allow.is_empty()).then(|| route.allow.join(" ")),
         ),
         ("basic_auth", basic_auth),
+        ("public", flag(route.public == Some(true))),
         (
             "max_body_size",
             route.body_bytes_max.map(|bytes| bytes.to_string()),

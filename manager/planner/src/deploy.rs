@@ -53,6 +53,7 @@ use api::model::{
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
 use api::{message, warning};
+use routes::restrictions;
 use scheduler::volumes::failing_over;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -178,8 +179,19 @@ pub fn single(
     // The marks describe the values of a file, which this change may replace.
     let mut service = service.clone();
     service.spec.variables.0 = None;
+    // A restart or a new image leaves the routes as they are.
+    let stored = state
+        .service_by_name(name)
+        .map_or(&[][..], |there| &there.spec.routes);
+    if service.spec.routes != stored {
+        restrictions::inherit_by_default(state, std::iter::once(&mut service.spec));
+    }
     plan.service(name, &service, &ids, &mut new_id);
     plan.finish_routes(state, [name].into_iter());
+    let written = service.spec.routes.iter();
+    let written = written.filter(|route| !stored.contains(route));
+    plan.problems
+        .extend(restrictions::problems(state, &plan.state, written));
     plan.carry_routes(state, name);
     if is_new_or_restart {
         plan.start(name);
@@ -260,6 +272,9 @@ fn build(
     plan.reply
         .add_remarks(internal_ports::close(state, completed.to_mut()));
     plan.keep_profiles(completed.to_mut())?;
+    let services = completed.to_mut().services.values_mut();
+    let specs = services.map(|service| &mut service.spec);
+    restrictions::inherit_by_default(state, specs.filter(|own| spec.deploys(&own.name)));
     let spec = &*policies::for_level(state, completed);
     plan.stack(spec);
     plan.removals(spec, !is_new);
@@ -283,6 +298,9 @@ fn build(
     plan.policies(state, spec);
     plan.describe_auto_update(state, spec);
     plan.finish_routes(state, spec.services.keys());
+    let written = spec.deployed_specs().flat_map(|spec| &spec.routes);
+    plan.problems
+        .extend(restrictions::problems(state, &plan.state, written));
     plan.reply
         .add_remarks(volumes::notes::of_deploy(state, &plan.state, spec, &[]));
     plan.result()

@@ -106,6 +106,7 @@ fn option(scope: &Scope<'_, '_>, key: &Field<'_>, route: &mut Route, report: &mu
         }
         "allow" => route.allow = subnets(key, report),
         "basic_auth" => route.basic_auth = payload(scope, Secret, key, report),
+        "public" => route.public = key.flag(report),
         "max_body_size" => route.body_bytes_max = quantity::bytes(report, key),
         "wait_timeout" => route.wait_ms = time_limit(key, report),
         "response_timeout" => route.response_ms = time_limit(key, report),

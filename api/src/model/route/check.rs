@@ -107,6 +107,12 @@ impl Route {
             &format!("use at most {ROUTE_SUBNETS_MAX}"),
         );
         check(
+            self.public == Some(false) && self.path.is_empty() && !self.has_access_rules(),
+            "public",
+            "a route without a path inherits no access rules, so it would admit everyone",
+            "add allow, basic_auth or forward_auth",
+        );
+        check(
             self.body_bytes_max == Some(0),
             "max_body_size",
             "a size of 0 refuses every body",

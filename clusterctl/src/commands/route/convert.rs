@@ -157,6 +157,18 @@ mod tests {
     }
 
     #[test]
+    fn an_open_path_of_a_guarded_host_stays_open() {
+        let text = converted(
+            "http.routers.site.rule=Host(`a.test`)
+             http.routers.site.middlewares=auth
+             http.middlewares.auth.basicauth.users=a:$apr1$x
+             http.routers.hook.rule=Host(`a.test`) && PathPrefix(`/hook`)
+             http.services.app.loadbalancer.server.port=80",
+        );
+        assert!(text.contains("/hook -> 80, public: true"), "{text}");
+    }
+
+    #[test]
     fn routers_become_routes_with_their_middlewares() {
         let text = converted(
             "http.routers.plain.rule=Host(`a.test`)

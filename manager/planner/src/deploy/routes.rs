@@ -1,7 +1,7 @@
 //! Routes of a deploy: their secrets and network, their hand-over between services, and their conflicts. Pure.
 
 mod conflicts;
-mod restrictions;
+pub(super) mod restrictions;
 #[cfg(test)]
 mod tests;
 
@@ -204,7 +204,7 @@ pub fn notes(state: &State, routes: &[&Route]) -> Vec<Message> {
     if routes.is_empty() {
         return Vec::new();
     }
-    let mut notes = restrictions::warnings(routes);
+    let mut notes = restrictions::remarks(state, routes);
     if serving_nodes(state).is_empty() {
         notes.push(api::model::no_route_node_note());
     }

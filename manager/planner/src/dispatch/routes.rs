@@ -11,7 +11,7 @@ use api::proto::{
     RouteTable, ServedRoute,
 };
 use api::state::{Event, State};
-use scheduler::access_rules::narrowed;
+use scheduler::access_rules::{Sites, narrowed};
 use scheduler::routes::{is_manager, serves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -168,7 +168,10 @@ impl RouteTables {
 fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     let settings = state.route_settings();
     let mut routes = Vec::new();
-    for (service, route) in in_force(state) {
+    let all = in_force(state);
+    let sites = as_sites(state, &all);
+    let sites: Sites<'_> = sites.iter().collect();
+    for (service, route) in all {
         let servers = servers(state, service, route);
         let mut served = ServedRoute {
             service: service.spec.name.clone(),
@@ -178,7 +181,7 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
                 .collect(),
             ..ServedRoute::default()
         };
-        let mut route = guarded(state, service, route);
+        let mut route = guarded(state, service, route, &sites);
         if let Some((_, version)) = servers.first() {
             (route.strip_path, route.task_https) = dialect(version, &route);
         }
@@ -369,12 +372,35 @@ fn candidates<'a>(
     if new.is_empty() { former } else { new }
 }
 
-/// Returns a route with the guards that a change removes or widens, until its release has worked and it leads to no old task.
-fn guarded(state: &State, service: &Service, route: &Route) -> Route {
+/// Returns the routes whose rules a path may inherit. That path may belong to another stack, so `forward_auth` gets the full name of
+/// its service. Without such a service the name is empty, and all requests fail.
+fn as_sites(state: &State, routes: &[(&Service, &Route)]) -> Vec<Route> {
+    let mut sites = Vec::new();
+    if routes.iter().all(|(_, route)| route.path.is_empty()) {
+        return sites;
+    }
+    for (service, route) in routes {
+        let mut site = guarded(state, service, route, &Sites::default());
+        if let Some(auth) = &mut site.forward_auth {
+            let checker = state.checker(&service.spec, auth);
+            auth.service = checker.map_or_default(|checker| checker.spec.name.clone());
+        }
+        sites.push(site);
+    }
+    sites
+}
+
+/// Returns a route with the rules of its site. It also keeps the guards that a change removes or widens, until its release has worked
+/// and it leads to no old task.
+fn guarded(state: &State, service: &Service, route: &Route, sites: &Sites<'_>) -> Route {
     let worked = covering(state.worked_routes(service).map(|it| it.1), route).into_iter();
     let served = servers(state, service, route).into_iter().map(|it| it.1);
     let earlier = Vec::from_iter(worked.chain(served.filter(|it| *it != route)));
     let mut route = route.clone();
+    if earlier.iter().any(|old| old.inherits()) {
+        route.public = Some(false);
+    }
+    let mut route = sites.in_force(&route).into_owned();
     for old in earlier {
         route.allow = narrowed(&route.allow, &old.allow);
         route.basic_auth = route.basic_auth.or_else(|| old.basic_auth.clone());
@@ -421,7 +447,8 @@ fn keys(state: &State, for_managers: bool) -> RouteKeys {
     let certificate = |host: &str| certificate(state, host, *all.get(host)?);
     let guarded = in_force(state)
         .into_iter()
-        .map(|(service, route)| guarded(state, service, route));
+        // Each site is among these routes, so its passwords are too.
+        .map(|(service, route)| guarded(state, service, route, &Sites::default()));
     let guarded = Vec::from_iter(guarded);
     let dashboard = state.route_settings().dashboard.iter();
     let shown = guarded.iter().chain(dashboard.filter(|_| for_managers));

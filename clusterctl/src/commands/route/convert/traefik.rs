@@ -211,7 +211,35 @@ pub fn convert(
             guard.is_none() && wider.is_none()
         });
     }
+    prevent_inheritance(&mut all);
     all
+}
+
+/// Marks each path that would inherit an access rule which its router lacks. A router of Traefik has only its own middlewares.
+fn prevent_inheritance(services: &mut BTreeMap<String, Converted>) {
+    let all: Vec<Route> = services
+        .values()
+        .flat_map(|service| service.routes.clone())
+        .collect();
+    for route in services
+        .values_mut()
+        .flat_map(|service| &mut service.routes)
+    {
+        if all.iter().any(|site| would_inherit(route, site)) {
+            route.insert("public", json!(true));
+        }
+    }
+}
+
+fn would_inherit(route: &Route, site: &Route) -> bool {
+    let (Some((host, path)), Some((site_host, site_path))) = (place(route), place(site)) else {
+        return false;
+    };
+    host == site_host
+        && path.starts_with(&format!("{site_path}/"))
+        && GUARDS
+            .iter()
+            .any(|key| site.contains_key(key) && !route.contains_key(key))
 }
 
 /// Returns the host and the path of a route.

@@ -1,94 +1,103 @@
-//! Warns about a path that was meant to be stricter than its site, and is in one way less strict.
+//! Decides whether the routes for paths inherit the access rules of their sites. Pure.
 //!
-//! A route inherits nothing. So a password for `/admin` takes that path out of the site's `allow`. A path without any
-//! restriction gets no warning, because it is usually open on purpose, as for a webhook.
+//! A route without `public` inherits, and is stored with `public: false`. Routes that were stored before they could inherit have no
+//! value. If such a route lacks a rule of its site, it is *undecided*: it may be a webhook that is open on purpose, or a mistake. It
+//! stays open, and the next deploy has to say which is meant.
 
-use api::model::{Message, Route};
-use api::warning;
+use crate::refusal::OLD_MANAGER;
+use api::model::{Feature, Message, Route, ServiceSpec};
+use api::state::State;
+use api::{message, warning};
+use scheduler::access_rules::Sites;
 
-pub(super) fn warnings(routes: &[&Route]) -> Vec<Message> {
-    let mut warnings = Vec::new();
-    for route in routes {
-        let Some(outer) = enclosing(route, routes) else {
-            continue;
-        };
-        let url = route.url();
-        let outer_url = outer.url();
-        if has_login(route) && route.allow.is_empty() && !outer.allow.is_empty() {
-            warnings.push(warning!(
-                "{url} is open to all addresses, although {outer_url} is not";
-                "to limit it too, repeat `allow` in its route"
-            ));
+fn sites(state: &State) -> Sites<'_> {
+    state.routes().map(|(route, _)| route).collect()
+}
+
+/// Returns true if a route has no value for `public`, and lacks a rule of its site.
+fn is_undecided(sites: &Sites<'_>, route: &Route) -> bool {
+    route.public.is_none() && !sites.keys_from_site(route).is_empty()
+}
+
+/// Returns true if the stored route with the host and the path of `route` is undecided.
+fn was_undecided(before: &Sites<'_>, route: &Route) -> bool {
+    let stored = before.same_as(route);
+    stored.is_some_and(|stored| is_undecided(before, stored))
+}
+
+/// Lets each route for a path inherit, unless it has `public` or remains undecided.
+pub(in crate::deploy) fn inherit_by_default<'a>(
+    before: &State,
+    specs: impl Iterator<Item = &'a mut ServiceSpec>,
+) {
+    if Feature::INHERITED_ACCESS.is_missing_at(before.level()) {
+        return;
+    }
+    let sites = sites(before);
+    for route in specs.flat_map(|spec| &mut spec.routes) {
+        let remains_undecided = was_undecided(&sites, route) && is_undecided(&sites, route);
+        if !route.path.is_empty() && !remains_undecided {
+            route.public.get_or_insert(false);
         }
-        if !route.allow.is_empty() && !has_login(route) && has_login(outer) {
-            warnings.push(warning!(
-                "{url} needs no login, although {outer_url} does";
-                "to require one, repeat `basic_auth` or `forward_auth` in its route"
+    }
+}
+
+/// Refuses each of the `written` routes that a change leaves undecided.
+pub(in crate::deploy) fn problems<'a>(
+    before: &State,
+    after: &State,
+    written: impl Iterator<Item = &'a Route>,
+) -> Vec<Message> {
+    let can_inherit = !Feature::INHERITED_ACCESS.is_missing_at(before.level());
+    let before = sites(before);
+    let after = sites(after);
+    let mut problems = Vec::new();
+    for route in written.filter(|route| is_undecided(&after, route)) {
+        let url = route.url();
+        let rules = rules_of_site(&after, route);
+        if can_inherit {
+            problems.push(message!(
+                "route {url} has so far been served without {rules}, which it would now inherit";
+                "add `public: false` to the route to inherit, or `public: true` to keep it as it is"
+            ));
+        } else if !was_undecided(&before, route) {
+            problems.push(message!(
+                "route {url} can't inherit {rules}: {OLD_MANAGER}";
+                "or repeat those keys in the route"
             ));
         }
     }
-    warnings
+    problems
 }
 
-/// Returns the route that would get the requests of `route` without it.
-fn enclosing<'a>(route: &Route, routes: &[&'a Route]) -> Option<&'a Route> {
-    routes
-        .iter()
-        .filter(|other| other.host == route.host && other.https == route.https)
-        .filter(|other| route.path.starts_with(&format!("{}/", other.path)))
-        .max_by_key(|other| other.path.len())
-        .copied()
+/// Names the rules that the `deployed` routes inherit, and the undecided routes below them.
+pub(super) fn remarks(state: &State, deployed: &[&Route]) -> Vec<Message> {
+    let sites = sites(state);
+    let mut remarks = Vec::new();
+    for route in deployed {
+        if route.inherits() && !sites.keys_from_site(route).is_empty() {
+            let rules = rules_of_site(&sites, route);
+            remarks.push(message!("{} inherits {rules}", route.url()));
+        }
+    }
+    for (route, _) in state.routes() {
+        let site = sites.site_of(route);
+        if is_undecided(&sites, route) && site.is_some_and(|site| deployed.contains(&site)) {
+            remarks.push(warning!(
+                "{} is served without {}", route.url(), rules_of_site(&sites, route);
+                "deploy that route with `public: false` to inherit, or with `public: true`"
+            ));
+        }
+    }
+    remarks
 }
 
-fn has_login(route: &Route) -> bool {
-    route.basic_auth.is_some() || route.forward_auth.is_some()
+/// Returns a text such as `the allow and basic_auth of https://shop.test`.
+fn rules_of_site(sites: &Sites<'_>, route: &Route) -> String {
+    let keys = sites.keys_from_site(route).join(" and ");
+    let site = sites.site_of(route).map_or_default(Route::url);
+    format!("the {keys} of {site}")
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use api::model::ForwardAuth;
-
-    fn open(path: &str) -> Route {
-        Route {
-            host: "blog.test".into(),
-            path: path.into(),
-            ..Route::default()
-        }
-    }
-
-    fn limited(route: Route) -> Route {
-        Route {
-            allow: vec!["192.0.2.0/24".into()],
-            ..route
-        }
-    }
-
-    fn with_login(route: Route) -> Route {
-        Route {
-            forward_auth: Some(ForwardAuth::default()),
-            ..route
-        }
-    }
-
-    #[test]
-    fn a_path_that_swaps_one_restriction_for_another_gets_a_warning() {
-        let found = warnings(&[&limited(open("")), &with_login(open("/admin"))]);
-        assert!(found[0].contains("http://blog.test/admin is open to all addresses"));
-
-        let found = warnings(&[&with_login(open("")), &limited(open("/admin"))]);
-        assert!(found[0].contains("http://blog.test/admin needs no login"));
-    }
-
-    #[test]
-    fn stricter_open_and_unrelated_paths_get_none() {
-        let site = limited(open("/a"));
-        for other in [
-            limited(with_login(open("/a/admin"))),
-            open("/a/hook"),
-            with_login(open("/ab")),
-        ] {
-            assert!(warnings(&[&site, &other]).is_empty(), "{}", other.url());
-        }
-    }
-}
+mod tests;

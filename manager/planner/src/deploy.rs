@@ -13,6 +13,7 @@ pub mod cluster_at;
 mod dependents;
 mod hidden;
 mod internal_ports;
+mod kept_access;
 mod order;
 mod partial;
 mod payloads;

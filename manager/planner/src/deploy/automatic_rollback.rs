@@ -1,7 +1,7 @@
 //! Plans the automatic rollback of a failed release, with the rules of a manual one.
 
-use super::Plan;
 use super::switch::as_file;
+use super::{Plan, kept_access};
 use crate::refusal::Refusal;
 use api::model::{Release, ServiceSpec, StayingService, Timestamp};
 use api::state::{Op, State};
@@ -46,11 +46,9 @@ pub fn automatic_rollback(
     access_rules::keep(&mut returning, &present);
 
     let mut remaining = returning.clone();
+    let logins = kept_access::login_services(state, &failed.stack, &returning);
     for spec in present {
-        // A route that keeps its new `forward_auth` needs that service.
-        let is_new_checker =
-            target.service(&spec.name).is_none() && checks_logins(state, &returning, &spec.name);
-        if is_new_checker || rollback.leaves_out(&spec.name) {
+        if logins.contains(&spec) || rollback.leaves_out(&spec.name) {
             remaining.push(spec.clone());
         }
     }
@@ -91,15 +89,4 @@ fn clients_of_removed(state: &State, returning: &[ServiceSpec]) -> Vec<String> {
                 .any(|on| removed.contains(&&on.service))
     });
     clients.map(|spec| spec.name.clone()).collect()
-}
-
-/// Returns true if a route of these services has the named one as its `forward_auth`.
-fn checks_logins(state: &State, specs: &[ServiceSpec], name: &str) -> bool {
-    specs.iter().any(|spec| {
-        let mut checkers = spec
-            .routes
-            .iter()
-            .filter_map(|route| state.checker(spec, route.forward_auth.as_ref()?));
-        checkers.any(|checker| checker.spec.name == name)
-    })
 }

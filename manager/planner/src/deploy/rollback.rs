@@ -1,9 +1,10 @@
 //! Plans the return of a stack to one of its releases, as one transaction. Pure.
 //!
 //! Volumes keep their policies, and their data unless the request says otherwise. Jobs get their earlier configuration without running.
+//! Routes and ports keep their tighter access rules.
 
 use super::switch::as_file;
-use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, warnings};
+use super::{Author, Plan, changes, keep_proven_tasks, kept_access, ports, vips, warnings};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::staying::at_risk;
 use crate::{lookup, volumes};
@@ -123,7 +124,8 @@ pub fn rollback(
         plan.reply
             .add_remarks(missing_volumes(state, release, &data));
     }
-    let stack = plan.restored(release, request.with_data);
+    let mut stack = plan.restored(release, request.with_data);
+    plan.reply.add_remarks(kept_access::keep(state, &mut stack));
     plan.roll_back(
         state,
         &stack,

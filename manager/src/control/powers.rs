@@ -2,8 +2,8 @@
 
 use super::Control;
 use api::model::{Node, NodeState};
-use api::proto::AgentVolumesRequest;
 use api::proto::agent_client::AgentClient;
+use api::proto::{AgentVolumesRequest, Volume};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -12,6 +12,14 @@ const ANSWER_BOUND: Duration = Duration::from_secs(3);
 
 /// Returns the volumes that a node has with driver options, which the state doesn't record. `None` without an answer.
 pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTreeSet<String>> {
+    let volumes = volumes_of(control, node).await?.into_iter();
+    let with_options =
+        volumes.filter(|volume| !volume.options.is_empty() || !volume.driver.is_empty());
+    Some(with_options.map(|volume| volume.name).collect())
+}
+
+/// Returns all volumes of a node. `None` without an answer.
+pub async fn volumes_of(control: &Control, node: &Node) -> Option<Vec<Volume>> {
     if node.status.state == NodeState::Down {
         return None;
     }
@@ -23,8 +31,5 @@ pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTre
         in_bin: false,
     };
     let reply = tokio::time::timeout(ANSWER_BOUND, client.list_volumes(request)).await;
-    let volumes = reply.ok()?.ok()?.into_inner().volumes.into_iter();
-    let with_options =
-        volumes.filter(|volume| !volume.options.is_empty() || !volume.driver.is_empty());
-    Some(with_options.map(|volume| volume.name).collect())
+    Some(reply.ok()?.ok()?.into_inner().volumes)
 }

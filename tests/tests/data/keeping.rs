@@ -209,10 +209,14 @@ volumes: {{www: {{}}, data: {{}}}}"
   web: {<<: *idle, volumes: ['www:/www'], deploy: {replicas: 2}}
 volumes: {www: {}, s_dtaa: {external: true}}",
         )?;
+        manager.fails(
+            "c deploy s",
+            "volume s_dtaa is external and does not exist; did you mean s_data?",
+        )?;
+        manager.ok("c volume create s_dtaa")?;
         contains(
             &manager.ok("c deploy --plan s")?,
             &[
-                "external volume s_dtaa, so it starts empty; did you mean s_data?",
                 "its data stays in volume s_data",
                 "with start-first, two tasks of service s_database write to",
                 "the 2 replicas of service s_web have separate copies of volume s_www",

@@ -120,10 +120,8 @@ pub fn rollback(
         plan.reply.add_remarks(data_warnings(state, release));
         plan.reply.add_remarks(migration_warning(state, release));
     }
-    if state.services_of_stack(name).next().is_none() {
-        plan.reply
-            .add_remarks(missing_volumes(state, release, &data));
-    }
+    plan.reply
+        .add_remarks(missing_volumes(state, release, &data));
     let mut stack = plan.restored(release, request.with_data);
     plan.reply.add_remarks(kept_access::keep(state, &mut stack));
     plan.roll_back(
@@ -265,13 +263,14 @@ fn has_started(state: &State, release: &Release, name: &str) -> bool {
         .any(|template| release.has(name, template))
 }
 
-/// Warns about each volume that has gone since its stack was removed, and that the rollback doesn't restore.
+/// Warns about each volume that has gone since its stack last used it, and that the rollback doesn't restore.
 fn missing_volumes(state: &State, release: &Release, restored: &[ReleaseData]) -> Vec<Message> {
     let observed = scheduler::volumes::observe(state);
     let missing = restore_point::written_by(release)
         .into_iter()
         .filter(|name| {
             !is_folder(name)
+                && !volumes::external::is_mounted_by(state, &release.stack, name)
                 && restored.iter().all(|data| data.volume != *name)
                 && observed
                     .volumes

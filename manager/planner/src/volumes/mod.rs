@@ -1,6 +1,7 @@
 //! Finds the copies of volumes that users name, and describes what a change does to them.
 
 pub mod bin;
+pub mod external;
 pub mod moves;
 pub mod needed;
 pub mod notes;

@@ -4,10 +4,10 @@ use crate::findings::losses;
 use crate::lookup;
 use api::model::{
     Message, MountSource, NodeId, PathKind, ReleaseData, Service, StackSpec, UpdateOrder,
-    data_title, is_folder, slot_data_note,
+    data_title, slot_data_note,
 };
 use api::state::State;
-use api::{advice, message, warning};
+use api::{message, warning};
 use scheduler::volumes::protection::without_copy;
 use scheduler::volumes::{
     Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, may_declare, observe, replicas_share,
@@ -43,14 +43,6 @@ pub fn of_deploy(
             .data()
             .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))
         {
-            if !is_folder(&data.name)
-                && !data.is_template
-                && !stack.volumes.contains_key(&data.name)
-                && super::bin::newest(before, &data.name).is_none()
-            {
-                notes.extend(missing_external(&observed, &data.name));
-            }
-
             if !data.mount.has_plugin() && !was_mounted(before, service, &data) {
                 // The remark about a lost machine says that too, but not where existing data is.
                 let is_told = at_risk.contains(&data.name) && !has_copy(&observed, &data.name);
@@ -167,24 +159,6 @@ fn limited(state: &State, service: &Service, data: &Data<'_>) -> Option<Message>
             data.name
         )
     })
-}
-
-fn missing_external(observed: &Observed<'_>, name: &str) -> Option<Message> {
-    let known = || {
-        observed
-            .volumes
-            .values()
-            .filter(|volume| !volume.copies.is_empty())
-            .map(|volume| volume.name.as_str())
-    };
-    if known().any(|known| known == name) {
-        return None;
-    }
-    let cure = match lookup::nearest(name, known()) {
-        Some(similar) => advice!("did you mean {similar}?"),
-        None => advice!("see {command} and {command}" => volume_ls(), any_volume_import()),
-    };
-    Some(warning!("no node has files of the external volume {name}, so it starts empty").and(cure))
 }
 
 fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<Message> {

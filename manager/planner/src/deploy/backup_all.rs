@@ -24,7 +24,9 @@ pub fn expand(state: &State, stack: &mut StackSpec) -> Result<(), Refusal> {
     let mounts = stack
         .services
         .values()
-        .flat_map(|service| &service.spec.template.container.mounts);
+        .map(|service| &service.spec)
+        .chain(super::profiles::kept(state, stack))
+        .flat_map(|spec| &spec.template.container.mounts);
     let binds: Vec<&Mount> = mounts.filter(|mount| mount.bind_root().is_some()).collect();
     if let Some(unknown) = all
         .excluded

@@ -156,7 +156,7 @@ pub fn problems(
     };
     // All fields are named, so that a new one doesn't compile without its check.
     #[rustfmt::skip]
-    let StackSpec { only: _, backup_all: _, auto_update, networks, external_networks, volumes, payloads, external_payloads, services, policies, name: _ } = stack;
+    let StackSpec { only: _, inactive: _, backup_all: _, auto_update, networks, external_networks, volumes, payloads, external_payloads, services, policies, name: _ } = stack;
     for name in networks.keys().chain(external_networks) {
         let is_declared = networks.contains_key(name);
         let owner = state

@@ -148,8 +148,7 @@ fn rollbacks_and_commands_have_the_limits_of_an_upload() {
             node.ok(&format!("{file}\nc deploy shop"))?;
         }
         pipeline.refused("ask 'rollback?to=1' -X POST", 409, "not the volume s_data")?;
-        pipeline
-            .refused("ask rollback -X POST", 409, "admit more clients")
-            .map(drop)
+        pipeline.ok("ask rollback -X POST")?;
+        node.prints("c service inspect shop_web", "10.9.9.0/24")
     });
 }

@@ -75,7 +75,10 @@ fn a_failed_release_takes_neither_a_route_nor_its_guard_from_the_old_version() {
         node.prints_soon(STATUS, "404 Not Found")?;
 
         node.deploy(&two_programs("new", "82", "port: 82, allow: [192.0.2.1]"))?;
-        node.prints("c stack rollback --plan s", "http://a.test loses its allow")?;
+        node.prints(
+            "c stack rollback --plan s 2>&1",
+            "rules of http://a.test stay in force",
+        )?;
 
         let admin = "port: 82}, {url: 'http://a.test/admin', port: 82, allow: [192.0.2.1]";
         node.deploy(&two_programs("new", "82", admin))?;

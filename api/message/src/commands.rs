@@ -206,6 +206,7 @@ commands! {
             "clusterctl volume dump --snapshot {} {} >{} && clusterctl volume forget --yes[ --node {}] {}";
         volume_export(node: Option<&str>, file, volume): None = "clusterctl volume export[ --node {}] -o {} {}";
         volume_forget(node: Option<&str>, volume): Data = "clusterctl volume forget[ --node {}] {}";
+        volume_forget_anyway(node: Option<&str>, volume): Data = "clusterctl volume forget --yes[ --node {}] {}";
         volume_inspect(volume): None = "clusterctl volume inspect {}";
         volume_ls(): None = "clusterctl volume ls";
         volume_ls_bin(): None = "clusterctl volume ls --bin";
@@ -213,6 +214,7 @@ commands! {
         volume_move_cancel(volume): None = "clusterctl volume move --cancel {}";
         volume_overwrite_standby(volume): Data = "clusterctl volume sync --overwrite {}";
         volume_promote(node: Option<&str>, volume): Changes = "clusterctl volume promote[ --node {}] {}";
+        volume_promote_anyway(is_forced: bool, node, volume): Changes = "clusterctl volume promote --yes[ --force] --node {} {}";
         volume_promote_force(volume): Changes = "clusterctl volume promote --force {}";
         volume_restore(copy: Option<&str>, volume): Changes = "clusterctl volume restore[ --copy {}] {}";
         volume_restore_as(node: Option<&str>, volume): None = "clusterctl volume restore --as NAME[ --node {}] {}";
@@ -220,6 +222,10 @@ commands! {
         volume_restore_at(repository: Option<&str>, snapshot: Option<&str>, time, volume): Changes = "clusterctl volume restore[ --from {}][ --snapshot {}] --at {} {}";
         volume_restore_log_as(repository, snapshot, name, volume): None = "clusterctl volume restore --from {} --snapshot {} --at latest --as {} {}";
         volume_restore_cancel(volume): None = "clusterctl volume restore --cancel {}";
+        volume_restore_choice(repository, snapshot, time: Option<&str>, copy: Option<&str>, node: Option<&str>, is_alone: bool, volume): Changes =
+            "clusterctl volume restore --from {} --snapshot {}[ --at {}][ --copy {}][ --node {}][ --only] {}";
+        volume_restore_choice_as(repository, snapshot, time: Option<&str>, copy: Option<&str>, node: Option<&str>, name, volume): None =
+            "clusterctl volume restore --from {} --snapshot {}[ --at {}][ --copy {}][ --node {}] --as {} {}";
         volume_restore_from(repository, volume): Changes = "clusterctl volume restore --from {} {}";
         volume_restore_only(snapshot, volume): Changes = "clusterctl volume restore --only --snapshot {} {}";
         volume_restore_snapshot(repository: Option<&str>, snapshot, volume): Changes = "clusterctl volume restore[ --from {}] --snapshot {} {}";

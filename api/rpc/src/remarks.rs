@@ -3,7 +3,7 @@
 
 use crate::messages;
 use api::message;
-use api::model::Message;
+use api::model::{Cure, Message};
 use api::proto::Candidates;
 use prost::Message as _;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
@@ -56,12 +56,8 @@ pub fn read(headers: &MetadataMap) -> Vec<Message> {
 /// Treatment of a call that may continue with the wrong copy of a volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum InDoubt {
-    /// The client is of an earlier release, and shows no warning.
-    #[default]
-    Unheard,
-    /// Nobody can answer. The call continues, and its reply has a warning.
-    Warn,
     /// The call fails with a [`question`].
+    #[default]
     Ask,
     /// The user has agreed.
     Continue,
@@ -70,15 +66,9 @@ pub enum InDoubt {
 impl InDoubt {
     /// Returns the treatment that a request asks for.
     pub fn of<T>(request: &Request<T>) -> Self {
-        match request
-            .metadata()
-            .get(ANSWER_HEADER)
-            .map(MetadataValue::as_bytes)
-        {
-            Some(b"ask") => Self::Ask,
-            Some(b"yes") => Self::Continue,
-            Some(b"warn") => Self::Warn,
-            _ => Self::Unheard,
+        match request.metadata().get(ANSWER_HEADER) {
+            Some(answer) if answer == "yes" => Self::Continue,
+            _ => Self::Ask,
         }
     }
 
@@ -86,8 +76,6 @@ impl InDoubt {
     pub fn request<T>(self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let value = match self {
-            Self::Unheard => return request,
-            Self::Warn => "warn",
             Self::Ask => "ask",
             Self::Continue => "yes",
         };
@@ -98,13 +86,18 @@ impl InDoubt {
     }
 }
 
-/// Returns the refusal of a call whose user has to choose first.
+/// Returns the refusal of a call whose user has to choose first. Its text has the command for each choice, and its details have
+/// the candidates, for a client that can ask.
 #[must_use]
-pub fn question(candidates: &Candidates) -> Status {
-    Status::with_details(
-        Code::FailedPrecondition,
-        &candidates.doubt,
+pub fn question(candidates: &Candidates, choices: Vec<Cure>) -> Status {
+    let cause = message!("{}; nothing was changed", candidates.doubt);
+    let text = cause.and(Message::all(choices.into_iter().map(Message::from)));
+    let refusal = messages::refusal(Code::FailedPrecondition, text);
+    Status::with_details_and_metadata(
+        refusal.code(),
+        refusal.message(),
         candidates.encode_to_vec().into(),
+        refusal.metadata().clone(),
     )
 }
 
@@ -113,12 +106,20 @@ pub fn question(candidates: &Candidates) -> Status {
 pub fn candidates(status: &Status) -> Option<Candidates> {
     Candidates::decode(status.details())
         .ok()
-        .filter(|it| !it.copies.is_empty())
+        .filter(|candidates| !candidates.doubt.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_explicit_answer_continues_in_doubt() {
+        assert_eq!(InDoubt::of(&Request::new(())), InDoubt::Ask);
+        for treatment in [InDoubt::Ask, InDoubt::Continue] {
+            assert_eq!(InDoubt::of(&treatment.request(())), treatment);
+        }
+    }
 
     #[test]
     fn remarks_beyond_the_limit_are_counted() {

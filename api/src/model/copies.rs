@@ -6,7 +6,7 @@
 use super::{
     ClusterVolume, CopyId, Timestamp, VolumeBackup, VolumeCopy, series_name, short_snapshot,
 };
-use crate::model::Command;
+use crate::model::{Command, Cure};
 use crate::proto::{self, VolumeSnapshot};
 use crate::text::{ago, bytes, printable};
 use crate::wire::Proto;
@@ -268,6 +268,12 @@ impl DataCopy {
             CopyKind::Standby => Command::volume_promote(Some(&self.hostname), name),
             CopyKind::Aside => Command::volume_restore_aside(&self.hostname, &self.id),
         }
+    }
+
+    /// Returns this copy as one of the choices in a refusal. `command` takes the copy.
+    #[must_use]
+    pub fn choice(&self, command: Command, now: Timestamp) -> Cure {
+        Cure::new(format!("to use {}", self.describe(now)), command)
     }
 
     /// Returns a value that the copies of one line share. Each cluster's copies without a line count as one.

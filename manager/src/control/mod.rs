@@ -65,10 +65,9 @@ mod volumes;
 mod worker_view;
 
 use crate::leader::{Change, Leader, actor};
-use api::model::{Message, NodeId, Timestamp};
+use api::model::{Cure, Message, NodeId, Timestamp};
 use api::proto::Candidates;
 use api::state::{Op, State};
-use api::{message, warning};
 use planner::admit::{Caller, admit};
 use planner::refusal::Refusal;
 use planner::sources::upload_rate::UploadRate;
@@ -124,7 +123,7 @@ impl Control {
             one_offs: Arc::default(),
             upload_rate: Arc::default(),
             remarks: Arc::default(),
-            in_doubt: InDoubt::Warn,
+            in_doubt: InDoubt::Ask,
             commit_of: None,
         }
     }
@@ -180,31 +179,12 @@ impl Control {
         Ok(())
     }
 
-    /// Continues if the choice among the copies of a volume is beyond doubt, or the user has agreed. Warns if nobody can be
-    /// asked.
-    fn settle(&self, name: &str, candidates: &Candidates) -> Result<(), Status> {
-        match self.in_doubt {
-            _ if candidates.doubt.is_empty() => {}
-            InDoubt::Continue => {}
-            InDoubt::Ask => return Err(remarks::question(candidates)),
-            InDoubt::Warn | InDoubt::Unheard => {
-                let mut remarks = self.remarks();
-                let list = if candidates.copies.is_empty() {
-                    ""
-                } else {
-                    ". Its copies, the best first:"
-                };
-                remarks.push(warning!("{}{list}", candidates.doubt));
-                let copies = candidates
-                    .copies
-                    .iter()
-                    .filter_map(|it| api::model::DataCopy::try_from(it.clone()).ok());
-                remarks.extend(copies.map(|it| {
-                    message!("  {}: {}", it.describe(rpc::now()), it.command(name).line())
-                }));
-            }
+    /// Refuses a call with its `choices`, unless the choice among the copies of a volume is beyond doubt, or the user has agreed.
+    fn settle(&self, candidates: &Candidates, choices: Vec<Cure>) -> Result<(), Status> {
+        if candidates.doubt.is_empty() || self.in_doubt == InDoubt::Continue {
+            return Ok(());
         }
-        Ok(())
+        Err(remarks::question(candidates, choices))
     }
 
     fn remarks(&self) -> MutexGuard<'_, Vec<Message>> {

@@ -155,9 +155,18 @@ impl<'a> Cluster<'a> {
 
     /// Runs and prints a command that may fail.
     pub fn attempt(&self, line: &str) -> Result<Output> {
-        let output = clusterctl(self.entry(), line)?;
+        self.attempt_on(self.entry(), line)
+    }
+
+    /// Runs and prints a command. If the copy that it would take is in doubt, the operator takes the first choice.
+    fn attempt_on(&self, node: Node<'_>, line: &str) -> Result<Output> {
+        let output = clusterctl(node, line)?;
         self.log(line, &output);
-        Ok(output)
+        let Some((_, choices)) = output.stderr.split_once("nothing was changed; to use ") else {
+            return Ok(output);
+        };
+        let first = choices.split('`').nth(1).context("no command is offered")?;
+        self.attempt_on(node, first.trim_start_matches("clusterctl "))
     }
 
     /// Does the same as [`Self::attempt`] on another node than the entry.
@@ -165,9 +174,7 @@ impl<'a> Cluster<'a> {
         let is_other =
             |node: &Node<'_>| node.name() != self.entry().name() && self.away != Some(node.name());
         let other = (2..=3).map(|number| self.lab.node(number)).find(is_other);
-        let output = clusterctl(other.unwrap_or(self.entry()), line)?;
-        self.log(line, &output);
-        Ok(output)
+        self.attempt_on(other.unwrap_or(self.entry()), line)
     }
 
     /// Runs and prints a command that must succeed.

@@ -1,24 +1,21 @@
 //! Asks the user when the leader doubts that a command takes the right copy of a volume. Without a terminal, the command
-//! continues, and the leader's reply has a warning.
+//! fails with the leader's refusal, which has a command for each choice.
 
 use crate::terminal;
 use anyhow::{Context, Result, ensure};
 use api::model::DataCopy;
-use api::proto::{Candidates, RestoreVolumeRequest};
+use api::proto::RestoreVolumeRequest;
 use api::warning;
 use rpc::remarks::{InDoubt, candidates};
 use std::io::{IsTerminal, stderr, stdin};
 use tonic::{Request, Response, Status};
 
-fn treatment() -> InDoubt {
-    match stdin().is_terminal() && stderr().is_terminal() {
-        true => InDoubt::Ask,
-        false => InDoubt::Warn,
+/// Prints the doubt of a refusal, and returns the copies. Fails with the refusal if it is no question, or nobody can answer.
+fn explain(refusal: Status) -> Result<Vec<DataCopy>> {
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(refusal.into());
     }
-}
-
-/// Prints the doubt, and returns the copies.
-fn explain(candidates: Candidates) -> Result<Vec<DataCopy>> {
+    let candidates = candidates(&refusal).ok_or(refusal)?;
     eprintln!(
         "{}",
         warning!("{}.", api::text::printable(&candidates.doubt))
@@ -32,9 +29,9 @@ pub async fn choose<T>(
     mut request: RestoreVolumeRequest,
     call: impl AsyncFn(Request<RestoreVolumeRequest>) -> Result<Response<T>, Status>,
 ) -> Result<T> {
-    let copies = match call(treatment().request(request.clone())).await {
+    let copies = match call(InDoubt::Ask.request(request.clone())).await {
         Ok(reply) => return Ok(reply.into_inner()),
-        Err(status) => explain(candidates(&status).ok_or(status)?)?,
+        Err(status) => explain(status)?,
     };
     for (copy, number) in copies.iter().zip(1..) {
         eprintln!("  {number}  {}", copy.describe(rpc::now()));
@@ -60,11 +57,11 @@ pub async fn confirm<R: Clone, T>(
     let first = if is_given {
         InDoubt::Continue
     } else {
-        treatment()
+        InDoubt::Ask
     };
     let copies = match call(first.request(request.clone())).await {
         Ok(reply) => return Ok(reply.into_inner()),
-        Err(status) => explain(candidates(&status).ok_or(status)?)?,
+        Err(status) => explain(status)?,
     };
     for copy in copies {
         eprintln!(

@@ -9,7 +9,7 @@ use api::model::data_title;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The tasks take another node's volume of that name if there is one, and start empty otherwise. No file is deleted. If the volume has a \
-backup or a standby, the command names it and asks.
+backup or a standby, the command names it and asks. Without a terminal, it then needs --yes.
 
 Examples:
   clusterctl volume forget shop_data

@@ -5,8 +5,8 @@ use super::{Planned, point_in_time, snapshots};
 use crate::refusal::Refusal;
 use crate::{lookup, validate};
 use api::model::{
-    Availability, ClusterVolume, LATEST, Message, NodeId, NodeState, Ranking, RestoreData,
-    RestoreSource, VolumeCopy, data_title, is_folder, short_snapshot,
+    Availability, ClusterVolume, Command, DataCopy, LATEST, Message, NodeId, NodeState, Ranking,
+    RestoreData, RestoreSource, VolumeCopy, data_title, is_folder, short_snapshot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::State;
@@ -61,10 +61,13 @@ pub fn candidates(
     if let Some(at) = request.at
         && at != LATEST
     {
-        if named_id(request).is_none()
-            && point_in_time::has_only_snapshots(state, &request.name, &snapshots, at)
-        {
-            return point_in_time::last_before(state, &request.name, snapshots, at);
+        if point_in_time::has_only_snapshots(state, &request.name, &snapshots, at) {
+            let last = point_in_time::last_before(state, &request.name, snapshots.clone(), at)?;
+            // After a doubt, the user names one of them.
+            let id = named_id(request).unwrap_or_default();
+            if last.iter().any(|snapshot| snapshot.id.starts_with(id)) {
+                return Ok(last);
+            }
         }
         return point_in_time::bases(state, &request.name, named_id(request), &snapshots, at);
     }
@@ -102,6 +105,32 @@ pub fn choose<'s>(
         None => {}
     }
     Ok(choice)
+}
+
+/// Returns the command that repeats a request with one of its candidates. It keeps the other options: without `--as`, for
+/// example, it would replace data that the user meant to keep.
+#[must_use]
+pub fn command_with(request: &RestoreVolumeRequest, candidate: &DataCopy) -> Command {
+    let at = request.at.or(candidate.until.map(|until| until.0));
+    let time = at.map(|at| match jiff::Timestamp::from_millisecond(at) {
+        Ok(time) => time.to_string(),
+        // Only `LATEST` is out of range.
+        Err(_) => "latest".to_owned(),
+    });
+    let time = time.as_deref();
+    let from = &candidate.repository;
+    let id = short_snapshot(&candidate.id);
+    let copy = given(&request.copy);
+    let node = given(&request.node);
+    let name = &request.name;
+    match given(&request.new_name) {
+        Some(new) => Command::volume_restore_choice_as(from, id, time, copy, node, new, name),
+        None => Command::volume_restore_choice(from, id, time, copy, node, request.only, name),
+    }
+}
+
+fn given(option: &str) -> Option<&str> {
+    (!option.is_empty()).then_some(option)
 }
 
 fn named<'s>(name: &str, id: &str, snapshots: &'s [VolumeSnapshot]) -> Result<Choice<'s>, Refusal> {

@@ -4,9 +4,9 @@ use super::snapshots;
 use crate::control::{Change, Control};
 use crate::jobs::restores::undo_switch;
 use crate::leader::progress::RestoreProgress;
-use api::message;
 use api::model::{
-    Doubt, LATEST, Message, RestoreSource, RestoreStep, VolumeRestore, bin_origin, data_title,
+    Command, DataCopy, LATEST, Message, RestoreSource, RestoreStep, VolumeRestore, bin_origin,
+    data_title,
 };
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace, VolumeSnapshot};
 use api::state::State;
@@ -19,11 +19,10 @@ use planner::restore::{Planned, filled_volume, put_back};
 use planner::volumes::bin;
 use planner::{lookup, volumes};
 use rpc::messages::{of_status, refusal};
-use rpc::remarks::InDoubt;
 use scheduler::volumes::{observe, put, restores};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Longest time to wait until a node reports a volume that has just reached its bin.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -121,7 +120,7 @@ async fn start_from_backup(
         _ => snapshots::read(control, &repository, name).await?,
     };
     let candidates = control.read_own(|state| backup::candidates(state, request, snapshots))?;
-    let choice = settled(control, request, &candidates)?;
+    let choice = settled(control, request, &candidates, backup::command_with)?;
     control
         .change(|state, _| {
             find(state, &choice.snapshot.repository)?;
@@ -234,38 +233,18 @@ pub async fn cancel(control: &Control, mut place: VolumePlace) -> Result<Restore
     get(control, place).await
 }
 
-/// Returns the snapshot that a request names, or else the best one with the end of its log. In doubt, the user is asked or warned.
+/// Returns the snapshot that a request names, or else the best one with the end of its log. In doubt, refuses the request with
+/// the `command` for each candidate.
 pub(super) fn settled<'s>(
     control: &Control,
     request: &RestoreVolumeRequest,
     snapshots: &'s [VolumeSnapshot],
+    command: fn(&RestoreVolumeRequest, &DataCopy) -> Command,
 ) -> Result<Choice<'s>, Status> {
-    let title = data_title(&request.name);
     let choice = control.read_own(|state| backup::choose(state, request, snapshots))?;
-    if let Some(doubt) = choice.ranking.doubt
-        && needs_user(control.in_doubt, doubt)
-    {
-        return Err(refusal(
-            Code::FailedPrecondition,
-            message!(
-                "{}", doubt.text(&title);
-                "see {command}, and choose one with --snapshot" => volume_snapshots(None)
-            ),
-        ));
-    }
-    control.settle(&request.name, &choice.ranking.to_message(&title))?;
+    let candidates = choice.ranking.candidates().iter();
+    let choices = candidates.map(|copy| copy.choice(command(request, copy), rpc::now()));
+    let title = data_title(&request.name);
+    control.settle(&choice.ranking.to_message(&title), choices.collect())?;
     Ok(choice)
-}
-
-/// Returns true if a doubt is too grave for a warning, and the caller can't be asked.
-fn needs_user(in_doubt: InDoubt, doubt: Doubt) -> bool {
-    match in_doubt {
-        InDoubt::Warn => doubt == Doubt::SeveralClusters,
-        // Its user expects the last snapshot.
-        InDoubt::Unheard => matches!(
-            doubt,
-            Doubt::SeveralClusters | Doubt::MoreData | Doubt::Restored
-        ),
-        InDoubt::Ask | InDoubt::Continue => false,
-    }
 }

@@ -90,7 +90,10 @@ pub async fn read_dump(
             ),
         ));
     }
-    let snapshot = super::restore::settled(control, &request, &dumps)?.snapshot;
+    let choice = super::restore::settled(control, &request, &dumps, |request, dump| {
+        dump.command(&request.name)
+    })?;
+    let snapshot = choice.snapshot;
     if matches!(request.snapshot.as_str(), "" | "latest") {
         control
             .remarks()

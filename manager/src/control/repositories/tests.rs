@@ -14,7 +14,7 @@ use planner::findings::losses;
 use planner::findings::volumes::Volumes;
 use planner::refusal::Refusal;
 use planner::restore::Planned;
-use planner::restore::backup::{begin, choose};
+use planner::restore::backup::{begin, candidates, choose, command_with};
 
 const NOW: Timestamp = Timestamp(1_000);
 
@@ -239,6 +239,44 @@ fn the_default_snapshot_has_data_and_is_of_this_cluster() {
         refused.text.contains("volume dump --snapshot dump data"),
         "{refused}"
     );
+}
+
+#[test]
+fn the_command_for_a_choice_keeps_the_options_and_ends_the_doubt() {
+    let state = cluster(&[2]);
+    let mut snapshots = ["good", "empty"].map(|id| VolumeSnapshot {
+        repository: "near".into(),
+        at: 1,
+        ..snapshot(id, 1, "")
+    });
+    snapshots[1].at = 2;
+    snapshots[1].parts[0].is_empty = true;
+    let mut request = RestoreVolumeRequest {
+        name: "data".into(),
+        new_name: "probe".into(),
+        ..RestoreVolumeRequest::default()
+    };
+    let ranking = choose(&state, &request, &snapshots).unwrap().ranking;
+    let commands: Vec<_> = (ranking.candidates().iter())
+        .map(|copy| command_with(&request, copy).line().to_owned())
+        .collect();
+    assert_eq!(
+        commands,
+        [
+            "clusterctl volume restore --from near --snapshot good --as probe data",
+            "clusterctl volume restore --from near --snapshot empty --as probe data",
+        ]
+    );
+
+    // The last snapshot before a time is in doubt too.
+    request.at = Some(5_000);
+    for (named, doubt) in [("", Some(Doubt::Empty)), ("empty", None)] {
+        request.snapshot = named.into();
+        let fitting = candidates(&state, &request, snapshots.to_vec()).unwrap();
+        let choice = choose(&state, &request, &fitting).unwrap();
+        assert_eq!(choice.snapshot.id, "empty");
+        assert_eq!(choice.ranking.doubt, doubt);
+    }
 }
 
 #[test]

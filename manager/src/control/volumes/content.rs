@@ -7,7 +7,7 @@ use crate::control::{Change, Control};
 use crate::leader::failed_on;
 use api::Streaming;
 use api::model::{
-    ClusterVolume, Command, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy,
+    ClusterVolume, Command, CopyState, Cure, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy,
     VolumeReport, data_title, is_folder,
 };
 use api::proto::{Candidates, CreateVolumeRequest, DataChunk, VolumePlace};
@@ -214,8 +214,18 @@ pub async fn forget(control: &Control, place: VolumePlace) -> Result<VolumePlace
             "the tasks would start without the data of {title}, although copies of it exist"
         ),
     };
-    let copies = copies.iter().take(COPIES_SHOWN).map(Into::into).collect();
-    control.settle(name, &Candidates { doubt, copies })?;
+    let shown = copies.iter().take(COPIES_SHOWN);
+    let mut choices: Vec<Cure> = shown
+        .clone()
+        .map(|copy| copy.choice(copy.command(name), rpc::now()))
+        .collect();
+    let node = (!place.node.is_empty()).then_some(place.node.as_str());
+    choices.push(Cure::new(
+        "to start without that data",
+        Command::volume_forget_anyway(node, name),
+    ));
+    let copies = shown.map(Into::into).collect();
+    control.settle(&Candidates { doubt, copies }, choices)?;
     control
         .change(|state, _| {
             let observed = observe(state);

@@ -110,7 +110,8 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
     // The option answers its question.
     let answer = if line.starts_with("image prune ") {
         " --force"
-    } else if line.starts_with("stack rollback --data ") {
+    } else if line.starts_with("stack rollback --data ") || line.starts_with("volume forget shop_")
+    {
         " --yes"
     } else {
         ""

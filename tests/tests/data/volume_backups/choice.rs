@@ -71,19 +71,16 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
         let (save, forget) = cure.split_once(" && ").unwrap_or_default();
         manager.prints(&format!("{save}; cat dump-*"), "header\n1")?;
         contains(forget, &["clusterctl volume forget --yes s_data"])?;
-        manager.prints(
-            "c volume forget s_data",
-            "Warning: the tasks would start without the data",
-        )?;
+        manager.fails("c volume forget s_data", forget)?;
+        manager.ok(forget)?;
         manager.runs_on("s_db", "node1")?;
         manager.deploy(&dump(1))?;
         manager.prints_soon("c volume snapshots s_data", "node1")?;
 
-        let said = manager.ok("c volume dump s_data >out; cat out")?;
-        contains(
-            &said,
-            &["Warning: volume s_data has started anew", "header\n1"],
-        )?;
+        let dump = "c volume dump s_data >out";
+        manager.fails(dump, "volume s_data has started anew")?;
+        let best = super::first_choice(manager, dump)?;
+        manager.prints(&format!("{best} >out; cat out"), "header\n1")?;
         let asked = answer(manager, "clusterctl volume dump s_data >out", "2")?.checked()?;
         contains(
             &asked.stdout,
@@ -171,6 +168,9 @@ fn a_standby_from_before_a_restore_is_promoted_only_after_a_question() {
                 "clusterctl volume restore --from spare",
                 "nothing was changed",
             ],
-        )
+        )?;
+        let promote = "clusterctl volume promote --yes --node node1 s_data";
+        manager.fails("c volume promote s_data", promote)?;
+        manager.ok(promote).map(drop)
     });
 }

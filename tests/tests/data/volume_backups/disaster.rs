@@ -202,9 +202,8 @@ volumes:
         super::tasks(real, "s_db")? == task,
         "the real task has ended"
     );
-    real.prints(
-        "c volume restore s_data",
-        ", another cluster): clusterctl volume restore",
-    )?;
+    let restore = "c volume restore s_data";
+    real.fails(restore, "another cluster has saved volume s_data later")?;
+    real.ok(&super::first_choice(real, restore)?)?;
     real.prints("c exec s_db cat /data/f", "real")
 }

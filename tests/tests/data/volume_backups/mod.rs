@@ -65,3 +65,11 @@ pub fn tasks(node: Shell<'_>, service: &str) -> Result<String> {
         "c service ps --format json {service} | jq -r '{filter}'"
     ))
 }
+
+/// Runs a command that is refused for a doubt, and returns the command for the best of its choices.
+fn first_choice(node: Shell<'_>, command: &str) -> Result<String> {
+    let refusal = node.run(command)?.stdout;
+    let mut quoted = refusal.split('`');
+    let choice = quoted.find(|text| text.starts_with("clusterctl volume "));
+    Ok(anyhow::Context::context(choice, refusal.clone())?.to_owned())
+}

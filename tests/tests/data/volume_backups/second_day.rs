@@ -91,10 +91,9 @@ fn vanished_files_cost_no_snapshot_and_no_task_starts_without_them() {
 
         node.ok("c service restart --detach s_db")?;
         node.waits("s_db", "volume forget s_data")?;
-        node.prints(
-            "c volume restore s_data",
-            "Warning: the last copy of volume s_data is empty",
-        )?;
+        let restore = "c volume restore s_data";
+        node.fails(restore, "the last copy of volume s_data is empty")?;
+        node.ok(&super::first_choice(node, restore)?)?;
         node.prints("c exec s_db cat /db/data/rows", "rows")
     });
 }

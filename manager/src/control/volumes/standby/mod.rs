@@ -5,9 +5,9 @@ pub(in crate::control) mod stop;
 use super::moves;
 use crate::control::{Change, Control};
 use crate::jobs::standbys::promotion::{self, set_of};
-use api::model::{CopyKind, Doubt, Failover, NodeId, data_title};
+use api::model::{Command, CopyKind, Cure, DataCopy, Doubt, Failover, NodeId, Ranking, data_title};
 use api::proto::{
-    Candidates, MoveStatus, PromoteVolumeRequest, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
+    MoveStatus, PromoteVolumeRequest, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
 };
 use api::state::State;
 use planner::findings::standbys::why_no_rounds;
@@ -37,10 +37,12 @@ pub async fn promote(
     };
     let (node, has_begun) = control.read(read).await??;
     if !has_begun {
-        let candidates = control
+        let ranking = control
             .read(|state| candidates(control, state, &name, node))
             .await??;
-        control.settle(&name, &candidates)?;
+        let choices = ranking.copies.iter();
+        let choices = choices.map(|copy| choice(copy, &name, request.force));
+        control.settle(&ranking.to_message(&data_title(&name)), choices.collect())?;
         let request = Request {
             failover: Failover::Manual,
             node,
@@ -61,11 +63,11 @@ fn candidates(
     state: &State,
     name: &str,
     node: Option<NodeId>,
-) -> Result<Candidates, Refusal> {
+) -> Result<Ranking, Refusal> {
     let observed = observe(state);
     let (set, volume) = (set_of(state, &observed, name)?, find(&observed, name)?);
     let Some(home) = volume.copy_on(set.home) else {
-        return Ok(Candidates::default());
+        return Ok(Ranking::default());
     };
     let copies = control.standbys.ranked(state, volume, home).copies;
     let named = node
@@ -76,11 +78,21 @@ fn candidates(
         .find(|it| it.kind == CopyKind::Standby && named.is_none_or(|name| it.hostname == *name));
     let doubt = taken
         .filter(|it| it.is_replaced(&volume.line(home)))
-        .map(|_| Doubt::Replaced.text(&data_title(name)));
-    Ok(Candidates {
-        doubt: doubt.unwrap_or_default(),
-        copies: copies.iter().map(Into::into).collect(),
+        .map(|_| Doubt::Replaced);
+    Ok(Ranking {
+        rivals: copies.len().saturating_sub(1),
+        copies,
+        doubt,
     })
+}
+
+/// Returns a copy as a choice in a refused promotion. The command for a standby answers the question that it would raise again.
+fn choice(copy: &DataCopy, name: &str, is_forced: bool) -> Cure {
+    let command = match copy.kind {
+        CopyKind::Standby => Command::volume_promote_anyway(is_forced, &copy.hostname, name),
+        CopyKind::Snapshot | CopyKind::Dump | CopyKind::Aside => copy.command(name),
+    };
+    copy.choice(command, rpc::now())
 }
 
 pub async fn sync(

@@ -1,7 +1,7 @@
 //! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing, may be old or can't run.
 
 use super::{Control, images};
-use api::model::{Message, Platform, PullPolicy, ServiceSpec, StackSpec, go_arch};
+use api::model::{Message, Platform, PullPolicy, ServiceSpec, StackService, StackSpec, go_arch};
 use api::proto::DeployStackReply;
 use api::state::State;
 use api::{message, warning};
@@ -25,7 +25,21 @@ pub struct Resolved<'a> {
 impl<'a> Resolved<'a> {
     /// Looks up the tags. Those of the services in `pull` are looked up in their registries, unless their policy forbids it.
     /// Images of the services in `built` are looked up only on the nodes.
+    ///
+    /// # Errors
+    /// If a registry doesn't give an image that `pull` or a `pull_policy` asks for.
     pub async fn new(
+        control: &Control,
+        stack: &'a StackSpec,
+        pull: &[String],
+        built: &[String],
+    ) -> Result<Self, Refusal> {
+        let resolved = Self::look_up(control, stack, pull, built).await;
+        control.read_own(|state| resolved.require_pulls(state, pull))?;
+        Ok(resolved)
+    }
+
+    async fn look_up(
         control: &Control,
         stack: &'a StackSpec,
         pull: &[String],
@@ -59,7 +73,7 @@ impl<'a> Resolved<'a> {
         let state = control.local.handle.read(State::clone);
         let source = planner::sources::admission::find(&state, &stack.name)?;
         let ungiven = limits::with_ungiven_images(&state, stack, source);
-        let resolved = Self::new(control, stack, &[pull, &ungiven].concat(), &[]).await;
+        let resolved = Self::look_up(control, stack, &[pull, &ungiven].concat(), &[]).await;
         let pinned = resolved.pinned(&state);
         for spec in ungiven.iter().map(|name| &pinned.services[name].spec) {
             let container = &spec.template.container;
@@ -79,20 +93,31 @@ impl<'a> Resolved<'a> {
                 planner::refusal::denied(limits::ungiven_image(&stack.name, source, image, &reason))
             })?;
         }
-        for container in stack
-            .services
-            .values()
-            .map(|it| &it.spec.template.container)
-            .filter(|it| it.pull_policy == PullPolicy::Always)
-        {
-            if let Some(reason) = resolved.pins.registry_error(&container.image) {
-                return Err(Refusal::first(format!(
-                    "pull_policy asks for the newest {}, so nothing was deployed: {reason}",
-                    container.image
-                )));
+        resolved.require_pulls(&state, pull)?;
+        Ok(resolved)
+    }
+
+    /// Refuses the deploy if a service would miss the registry's image, although `pull` or its policy asks for that.
+    fn require_pulls(&self, state: &State, pull: &[String]) -> Result<(), Refusal> {
+        for (name, service) in &self.stack.services {
+            let spec = &service.spec;
+            let is_pulled = match spec.template.container.pull_policy {
+                PullPolicy::Always => true,
+                PullPolicy::Missing => pull.contains(name),
+                PullPolicy::Never => false,
+            };
+            if is_pulled && self.stack.deploys(&spec.name) && !self.has_own_build(state, service) {
+                self.pins.require_pull(state, spec)?;
             }
         }
-        Ok(resolved)
+        Ok(())
+    }
+
+    /// Returns true if the file builds a service's image, and the service gets a build that no registry has. With `--no-build`,
+    /// `--pull` names such a service too, and Compose ignores that its pull fails.
+    fn has_own_build(&self, state: &State, service: &StackService) -> bool {
+        let build = self.pins.build(state, &service.spec);
+        service.is_built && build.is_some_and(|build| build.digest.is_none())
     }
 
     /// Returns the stack with the builds that its services run.
@@ -213,6 +238,58 @@ mod tests {
     use crate::testing::{node, service, state_of};
     use api::model::PinnedImage;
     use api::state::Op;
+    use planner::images::inventory::{Answer, Inventory};
+    use planner::images::pins::Pins;
+
+    #[test]
+    fn a_failed_pull_refuses_the_deploy_that_has_asked_for_it() {
+        let state = state_of(vec![Op::CreateNode(Box::new(node(1, "node1")))]);
+        let refusal = |image: &str, policy, pull: &[String], is_built| {
+            let mut spec = service(1, "web").spec;
+            spec.template.container.image = image.into();
+            spec.template.container.pull_policy = policy;
+            let mut pins = Pins::default();
+            pins.errors.insert(image.into(), "it is down".into());
+            let loaded = PinnedImage {
+                tagged_ms: 2_000_000_000_000,
+                ..PinnedImage::default()
+            };
+            let mut on_nodes = Inventory::default();
+            let answer = Answer::new(&node(1, "node1"), image, loaded);
+            on_nodes.images.insert(image.into(), vec![answer]);
+            pins.on_nodes = on_nodes.into();
+            let web = StackService {
+                spec,
+                is_built,
+                ..StackService::default()
+            };
+            let mut stack = StackSpec::default();
+            stack.services.insert("web".into(), web);
+            let resolved = Resolved {
+                stack: &stack,
+                pulling: stack.clone(),
+                pins,
+                pull: pull.to_vec(),
+            };
+            resolved.require_pulls(&state, pull).err()
+        };
+        let web = ["web".to_owned()];
+        let text = refusal("app", PullPolicy::Missing, &web, false)
+            .unwrap()
+            .text;
+        assert!(
+            text.contains("it is down") && text.contains("pull_policy: never"),
+            "{text}"
+        );
+        assert!(refusal("app", PullPolicy::Always, &[], false).is_some());
+        assert_eq!(refusal("app", PullPolicy::Missing, &[], false), None);
+        assert_eq!(refusal("app", PullPolicy::Never, &web, false), None);
+        assert_eq!(refusal("app", PullPolicy::Missing, &web, true), None);
+        assert_eq!(
+            refusal("app@sha256:1", PullPolicy::Always, &web, false),
+            None
+        );
+    }
 
     #[test]
     fn an_image_for_a_processor_that_no_node_has_is_named() {

@@ -120,6 +120,9 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
     let name = service.spec.name.clone();
     super::route_ports::check_route_ports(control, &[&service.spec], None).await?;
     let pins = images::resolve(control, vec![&service.spec]).await;
+    if service.spec.template.container.pull_policy == api::model::PullPolicy::Always {
+        control.read_own(|state| pins.require_pull(state, &service.spec))?;
+    }
     let plan = |state: &State, at| {
         check_client_level(state, &name, request.level)?;
         let mut service = service.clone();

@@ -54,7 +54,7 @@ pub async fn deploy(
     if let Some(spec) = request.dry_run.take() {
         let spec = admit(control, spec)?;
         check_ports(control, &spec).await?;
-        let images = Resolved::new(control, &spec, &request.pull, &request.built).await;
+        let images = Resolved::new(control, &spec, &request.pull, &request.built).await?;
         let site = crate::leader::site::measure_for_plan(control, &spec.name).await;
         let plan = |state: &State| {
             check_client_level(state, &spec, request.level)?;
@@ -137,7 +137,7 @@ async fn apply(
     }
     check_ports(control, spec).await?;
     let images = match request.source_run {
-        0 => Resolved::new(control, spec, &request.pull, &[]).await,
+        0 => Resolved::new(control, spec, &request.pull, &[]).await?,
         _ => Resolved::of_commit(control, spec, &request.pull).await?,
     };
     let site = crate::leader::site::measure_before(control, &spec.name).await;

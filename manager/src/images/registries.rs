@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 /// Maximum number of one caller's lookups at a time.
 pub const LOOKUPS_MAX: usize = 16;
-/// Time for one lookup for which no deploy waits.
-const PATIENT_BOUND: Duration = Duration::from_secs(20);
+/// Time for a lookup for which no deploy waits, or without which a deploy fails.
+pub const PATIENT_BOUND: Duration = Duration::from_secs(20);
 
 /// Returns the answers to all questions.
 pub async fn ask_all(local: &LocalNode, questions: BTreeSet<Question>) -> Answers {

@@ -307,7 +307,13 @@ pub async fn restart_if_running(
         .iter()
         .any(|row| row.service.spec.name == name && row.wanted > 0 && !row.service.spec.job);
     if runs {
-        change(client, name, force).await?;
+        // The restart is for other files, and must not depend on a registry.
+        let with_same_build = |service| {
+            let mut service = force(service)?;
+            keep_build(&mut service, true);
+            Ok(service)
+        };
+        change(client, name, with_same_build).await?;
         wait::Wait::for_services(vec![name.into()], wait::Goal::Updated, timeout)
             .run(client)
             .await?;

@@ -3,11 +3,13 @@
 use super::inventory::Inventory;
 use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_after, tagged_at};
 use crate::powers::Powers;
+use crate::refusal::Refusal;
 use api::model::{
     ContainerSpec, LEVEL_0_5, LEVEL_0_7, Message, PinnedImage, PullPolicy, RegistryAuth, Role,
     ServiceSpec, StackSpec, Timestamp, image_version, registry_of,
 };
 use api::state::State;
+use api::{advice, message};
 use scheduler::volumes::protection::may_have_data;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +68,32 @@ impl Pins {
     /// Returns the reason why an image's registry was asked in vain.
     pub fn registry_error(&self, image: &str) -> Option<&Message> {
         self.errors.get(image)
+    }
+
+    /// Refuses a service that has to run the registry's image, if the registry was asked in vain. A name with a digest can't
+    /// mean an old image.
+    pub fn require_pull(&self, state: &State, spec: &ServiceSpec) -> Result<(), Refusal> {
+        let image = &spec.template.container.image;
+        let Some(reason) = self.registry_error(image) else {
+            return Ok(());
+        };
+        if image.contains('@') {
+            return Ok(());
+        }
+        let cause = message!(
+            "can't pull {image} for service {}, so nothing was changed",
+            spec.name
+        );
+        let mut text = cause.joined(": ", reason);
+        if self
+            .build(state, spec)
+            .is_some_and(|build| build.digest.is_none())
+        {
+            text = text.and(advice!(
+                "if the image is only built or loaded here, set `pull_policy: never`"
+            ));
+        }
+        Err(Refusal::first(text))
     }
 
     /// Returns the image that a name has in its registry, if that was asked.

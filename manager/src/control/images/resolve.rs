@@ -2,7 +2,7 @@
 
 use super::shared_call::SharedCall;
 use crate::control::Control;
-use crate::images::registries::{self, LOOKUPS_MAX};
+use crate::images::registries::{self, LOOKUPS_MAX, PATIENT_BOUND};
 use api::model::{Message, PinnedImage, PullPolicy, Role, ServiceSpec};
 use api::state::State;
 use futures_util::future::join_all;
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Time for which a deploy waits for all registries.
+/// Time for which a deploy waits for all registries, if it can do without their answers.
 const REGISTRY_BOUND: Duration = Duration::from_secs(5);
 /// Time for which a registry's answer or failure is reused, unless the policy is `always`.
 const REUSE: Duration = Duration::from_secs(10);
@@ -109,10 +109,18 @@ pub(super) async fn with_registries(
             questions.entry(question).or_insert(REUSE);
         }
     }
-    let deadline = Instant::now() + REGISTRY_BOUND;
+    let start = Instant::now();
     let lookups: Vec<_> = questions
         .into_iter()
         .map(|(question, age_max)| async move {
+            // The deploy fails without this answer, so a slow registry gets more time.
+            let is_required = age_max.is_zero();
+            let deadline = start
+                + if is_required {
+                    PATIENT_BOUND
+                } else {
+                    REGISTRY_BOUND
+                };
             let call = registries::ask(
                 &control.local,
                 &question,
@@ -122,7 +130,13 @@ pub(super) async fn with_registries(
                 .images
                 .registries
                 .answer(question.clone(), age_max, call)
-                .await?;
+                .await;
+            let image = match image {
+                None if is_required => {
+                    Err("the leader can't ask the registry yet; try again".into())
+                }
+                image => image?,
+            };
             Some((question.0, image))
         })
         .collect();

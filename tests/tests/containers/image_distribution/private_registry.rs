@@ -159,7 +159,15 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
     ensure!(!shows_credentials(manager)?);
 
     drop(registry);
-    manager.prints(&deploy("always"), "service s_web")
+    let stack = "clusterctl deploy -d -c stack.yml s";
+    for command in [
+        format!("POLICY=always {stack}"),
+        format!("POLICY=missing {stack} --pull"),
+        "clusterctl service update -d --force s_web".to_owned(),
+    ] {
+        manager.fails(&command, "so nothing was changed")?;
+    }
+    manager.prints(&deploy("missing"), "service s_web")
 }
 
 /// Publishes `app` in an index that lacks the manager's platform. The manager still describes and resolves it.

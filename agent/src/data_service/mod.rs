@@ -1,5 +1,6 @@
 //! gRPC service through which volumes, project files and spare images reach and leave this node.
 
+mod export;
 mod pacing;
 pub(crate) mod standby;
 mod transfer;
@@ -12,8 +13,8 @@ use api::convert::{self, ConvertError};
 use api::model::TaskId;
 use api::proto::data_server::Data;
 use api::proto::{
-    ContainerSpec, CopyName, CreateVolumeRequest, DataChunk, Digests, Done, FilesRequest,
-    PullVolumeRequest, StandbyChange, StandbyInstants, StandbyNames, StandbyRound, VolumePlace,
+    ContainerSpec, CopyName, CreateVolumeRequest, DataChunk, Digests, Done, ExportVolumeRequest,
+    FilesRequest, PullVolumeRequest, StandbyChange, StandbyInstants, StandbyNames, StandbyRound,
     VolumeReport,
 };
 use rpc::chunks::{self, ChunkReader, Chunks};
@@ -63,11 +64,8 @@ impl Data for DataService {
             .map(done)
     }
 
-    async fn export_volume(&self, request: Request<VolumePlace>) -> Reply<Chunks> {
-        let dir = self.0.volumes.plain_files(&request.get_ref().name)?;
-        Ok(Response::new(chunks::produce(move |output| {
-            output.buffered(|output| volume_data::archive::pack(&dir, ".", output))
-        })))
+    async fn export_volume(&self, request: Request<ExportVolumeRequest>) -> Reply<Chunks> {
+        export::start(self.0.clone(), request.into_inner()).map(Response::new)
     }
 
     async fn import_volume(&self, request: Request<Streaming<DataChunk>>) -> Reply<VolumeReport> {

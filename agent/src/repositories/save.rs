@@ -6,10 +6,8 @@ use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use super::{dump, invalid};
 use crate::node::context::NodeContext;
 use crate::volumes::instant::{Hook, InstantError, Options, Source};
-use api::convert;
 use api::model::{
-    BackupOptions, Command, DataCopy, Message, Timestamp, data_title, is_folder, rank,
-    short_snapshot,
+    Command, DataCopy, Message, Timestamp, data_title, is_folder, rank, short_snapshot,
 };
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
 use api::{advice, message};
@@ -30,7 +28,12 @@ pub(super) async fn run(
     reporter: &Reporter,
 ) -> Result<SavedSnapshot, Status> {
     let link = Link::new(node, request.access.take())?;
-    let (options, dump) = instant_options(&request)?;
+    let settings = request.options.clone().unwrap_or_default();
+    let service = request.command_service.as_ref();
+    let (mut options, dump) =
+        Options::of_backup(settings, service, &request.writers).map_err(invalid)?;
+    options.keep = Some(LOCAL_COPY_KEPT);
+    options.keeps_only_with_room = true;
     // No service is stopped or dumped for a repository that can't be reached.
     let mut earlier = Vec::new();
     if request.due.is_some() || !options.stop.is_empty() || !options.before.is_empty() {
@@ -168,40 +171,6 @@ fn shrunk(path: &str, id: &str, repository: &str) -> Message {
         "get it with {command}," => get;
         "or remove it with {command}" => repository_prune_snapshot(id, repository)
     )
-}
-
-/// Returns the options of the instant, and the command of the dump that replaces it.
-fn instant_options(request: &SaveRequest) -> Result<(Options, Option<Hook>), Status> {
-    let options = request.options.clone().unwrap_or_default();
-    let options = BackupOptions::try_from(options).map_err(invalid)?;
-    let service = request.command_service.as_ref().map(convert::service_id);
-    let service = service.transpose().map_err(invalid)?;
-    let is_writer =
-        (request.command_service.as_ref()).is_some_and(|id| request.writers.contains(id));
-    let timeout = options.command_time();
-    let hooks = |command: Vec<String>| {
-        let service = service.filter(|_| !command.is_empty());
-        Vec::from_iter(service.map(|service| Hook {
-            service,
-            command,
-            timeout,
-            is_writer,
-            folders: Vec::new(),
-        }))
-    };
-    let stopped = request.writers.iter().filter(|_| options.stop);
-    let stopped: Result<_, _> = stopped.map(convert::service_id).collect();
-    let dump = hooks(options.dump).pop();
-    let options = Options {
-        pause_max: options.max_pause_ms.map(Duration::from_millis),
-        before: hooks(options.before),
-        after: hooks(options.after),
-        stop: stopped.map_err(invalid)?,
-        keep: Some(LOCAL_COPY_KEPT),
-        keeps_only_with_room: true,
-        may_be_in_place: true,
-    };
-    Ok((options, dump))
 }
 
 /// Returns a backup with its metadata, and without content.

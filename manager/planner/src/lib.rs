@@ -14,6 +14,7 @@ pub mod dispatch;
 pub mod dns;
 pub mod drain;
 pub mod encryption;
+pub mod export;
 pub mod findings;
 pub mod garbage_collection;
 pub mod guard;

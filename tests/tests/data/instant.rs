@@ -38,6 +38,18 @@ fn backups_are_consistent_and_the_service_runs_on() {
     });
 }
 
+/// A writer counts in the first and the last file of the archive, with a large file in between.
+fn an_export_is_consistent(node: Shell<'_>) -> Result<()> {
+    let lead = node.ok(&format!(
+        "docker run -d --name both --stop-signal KILL -v s_a:/a busybox:1 sh -c 'while :; do echo >>/a/0; echo >>/a/z; usleep 200; done' >/dev/null
+        cd {VOLUMES}/s_a/_data; head -c 30000000 /dev/urandom >middle; until [ -s z ]; do sleep 0.05; done
+        mkdir /srv/out; c volume export s_a | tar -xC /srv/out; docker rm -f both >/dev/null; rm middle
+        test -f /srv/out/dump; test ! -f dump; echo $(($(wc -c </srv/out/0) - $(wc -c </srv/out/z)))"
+    ))?;
+    ensure!(lead == "0" || lead == "1", "the files differ by {lead}");
+    Ok(())
+}
+
 fn all_writers_are_frozen(node: Shell<'_>) -> Result<()> {
     let own = "--stop-signal KILL -v s_a:/a -v s_b:/b busybox:1";
     node.ok(&format!(
@@ -55,6 +67,7 @@ fn all_writers_are_frozen(node: Shell<'_>) -> Result<()> {
     node.ok(&format!(
         "test -f {VOLUMES}/a1/_data/dump; test ! -f {VOLUMES}/s_a/_data/dump"
     ))?;
+    an_export_is_consistent(node)?;
     // cgroup v1 or v2.
     node.ok("find /sys/fs/cgroup -path \"*$(docker inspect -f '{{.Id}}' paused)/*freeze*\" -exec cat {} + | grep -qx 1")?;
     node.ok("docker rm -f own paused").map(drop)

@@ -53,7 +53,7 @@ volumes: {data: {}, dumps: {}}",
         ensure!(manager.ok("c node rm --force node3")? == "node3");
         manager.prints("c exec s_db cat /data/hard", "rows")?;
 
-        manager.prints("c volume export -o data.tar s_data", "in use by s_db.1")?;
+        manager.ok("c volume export -o data.tar s_data")?;
         manager.fails(
             "head -c 3000 data.tar | c volume import cut -",
             "can't import",

@@ -39,9 +39,7 @@ pub(crate) enum InstantError {
         "the containers that write to {0} were stopped or unpaused during each attempt to copy it; try again"
     )]
     Disturbed(String),
-    #[error(
-        "a container had to start with {0}, which was read without a local copy for lack of room; try again"
-    )]
+    #[error("a container had to start with {0}, which was read without a local copy; try again")]
     Started(String),
     #[error("can't run the command `{program}`: its service has no running container on this node")]
     NoContainer { program: String },

@@ -1,4 +1,4 @@
-//! Copies volumes and bind folders of this node as they are at one instant, for backups and standby copies.
+//! Copies volumes and bind folders of this node as they are at one instant, for backups, exports and standby copies.
 //!
 //! ```text
 //! before ── rounds while the containers run ── hold starts ── stop or freeze ── last round ── thaw ── after
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - `source` finds the folders, `staging` keeps their copies, `capture` runs the rounds, and `hooks` the commands.
-//! - `in_place` serves a backup whose copy doesn't fit on the disk.
+//! - `in_place` serves a backup whose copy doesn't fit on the disk, and the export of a volume that nothing writes to.
 //! - Only containers are paused. The copy is not consistent with programs of the node that write to the folders.
 
 mod capture;
@@ -23,10 +23,13 @@ pub(crate) use source::Source;
 pub(super) use staging::StagingArea;
 
 use super::Volumes;
-use api::model::{ServiceId, Timestamp};
+use api::convert::{self, ConvertError};
+use api::model::{BackupOptions, ServiceId, Timestamp};
+use bytes::Bytes;
 use capture::Capture;
 use in_place::{InPlace, TooSlow};
 use runtime::{ExecSession, Runtime};
+use source::OpenSource;
 use staging::Staging;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -52,6 +55,46 @@ pub(crate) struct Options {
     pub keeps_only_with_room: bool,
     /// Without room for a copy, the [`Snapshot`] may be the sources themselves. No container writes to them while it exists.
     pub may_be_in_place: bool,
+}
+
+impl Options {
+    /// Returns the options that the settings of a backup ask for, and the command of the dump that replaces its copy.
+    /// `command_service` runs the commands, and `writers` are the services that write to the sources.
+    pub fn of_backup(
+        settings: api::proto::BackupOptions,
+        command_service: Option<&Bytes>,
+        writers: &[Bytes],
+    ) -> Result<(Self, Option<Hook>), ConvertError> {
+        let settings = BackupOptions::try_from(settings)?;
+        let service = command_service.map(convert::service_id).transpose()?;
+        let is_writer = command_service.is_some_and(|id| writers.contains(id));
+        let timeout = settings.command_time();
+        let hook = |command: Vec<String>| {
+            if command.is_empty() {
+                return None;
+            }
+            Some(Hook {
+                service: service?,
+                command,
+                timeout,
+                is_writer,
+                folders: Vec::new(),
+            })
+        };
+        let stopped = if settings.stop { writers } else { &[] };
+        let options = Self {
+            pause_max: settings.max_pause_ms.map(Duration::from_millis),
+            before: hook(settings.before).into_iter().collect(),
+            after: hook(settings.after).into_iter().collect(),
+            stop: stopped
+                .iter()
+                .map(convert::service_id)
+                .collect::<Result<_, _>>()?,
+            may_be_in_place: true,
+            ..Self::default()
+        };
+        Ok((options, hook(settings.dump)))
+    }
 }
 
 /// Copies of one instant. They don't change while it exists.
@@ -136,6 +179,49 @@ impl Instants {
         support::task::spawn(task).await?
     }
 
+    /// Returns a source itself as its snapshot, unless a container writes to it. Writes nothing, so it works on a full disk.
+    pub async fn take_at_rest(&self, source: Source) -> Result<Option<Snapshot>, InstantError> {
+        let volumes = self.volumes.clone();
+        let open = support::task::spawn_blocking(move || source.open(&volumes)).await??;
+        let opened = vec![open];
+        let options = Options::default();
+        let cancel = CancellationToken::new();
+        let capture = Capture::new(&self.runtime, &opened, &[], &options, &cancel);
+        let Some((hold, limit)) = capture.hold().await? else {
+            return Ok(None);
+        };
+        Ok(Some(self.in_place(opened, &[0], hold, limit)))
+    }
+
+    /// Returns the snapshot that consists of the held sources. `order` has their positions.
+    fn in_place(
+        &self,
+        sources: Vec<OpenSource>,
+        order: &[usize],
+        hold: runtime::StartHold,
+        limit: Option<Duration>,
+    ) -> Snapshot {
+        let folders = order.iter().map(|index| Staged {
+            path: sources[*index].path.clone(),
+            index: None,
+        });
+        Snapshot {
+            folders: folders.collect(),
+            at: rpc::now(),
+            pause: Duration::ZERO,
+            copy: Duration::ZERO,
+            after_error: None,
+            in_place: Some(InPlace {
+                sources,
+                since: tokio::time::Instant::now(),
+                limit,
+                hold,
+                too_slow: self.too_slow.clone(),
+            }),
+            _stagings: Vec::new(),
+        }
+    }
+
     async fn run(
         &self,
         sources: &[Source],
@@ -191,24 +277,9 @@ impl Instants {
             Ok(Taken::Hold((hold, limit))) => {
                 // The commands after the instant need the services, so the collector runs them.
                 stagings.iter_mut().for_each(Staging::leave);
-                let source = |index: &usize| Staged {
-                    path: opened[*index].path.clone(),
-                    index: None,
-                };
                 return Ok(Snapshot {
-                    folders: order.iter().map(source).collect(),
-                    at: rpc::now(),
-                    pause: Duration::ZERO,
-                    copy: Duration::ZERO,
-                    after_error: None,
-                    in_place: Some(InPlace {
-                        sources: opened,
-                        since: tokio::time::Instant::now(),
-                        limit,
-                        hold,
-                        too_slow: self.too_slow.clone(),
-                    }),
                     _stagings: stagings,
+                    ..self.in_place(opened, &order, hold, limit)
                 });
             }
             Ok(Taken::Copy(captured)) => Ok(captured),

@@ -115,6 +115,15 @@ async fn a_kept_copy_is_reused_until_it_expires_or_its_volume_is_removed() {
 }
 
 #[tokio::test]
+async fn a_volume_at_rest_is_read_without_a_copy() {
+    let node = Node::new();
+    let snapshot = node.instants.take_at_rest(node.volume("a")).await;
+    let snapshot = snapshot.unwrap().unwrap();
+    assert_eq!(content(&snapshot.folders[0].path), "a");
+    assert!(!node.instants.volumes.dir().join(".staging").exists());
+}
+
+#[tokio::test]
 async fn unsuitable_sources_are_refused() {
     let node = Node::new();
     node.volume("a");

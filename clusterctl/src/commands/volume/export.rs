@@ -3,7 +3,6 @@
 use crate::client::Client;
 use crate::commands::image::save;
 use crate::exit::Interrupted;
-use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
 use api::Streaming;
@@ -20,8 +19,8 @@ use tokio_util::io::StreamReader;
 /// Write a volume's files to a tar archive or a folder
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Keeps owners, modes, times, extended attributes, hard links and holes. Stop a database first: files that change meanwhile \
-don't fit together.
+Keeps owners, modes, times, extended attributes, hard links and holes. If containers write to the volume, the node first copies \
+it as for a backup, and freezes them for the last changes. The settings of the volume's x-backup apply, except dump.
 
 Examples:
   clusterctl volume export -o data.tar shop_data
@@ -45,22 +44,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         bail!("standard output is a terminal; pass -o FILE, or redirect it");
     }
     let place = super::place(client, args.volume, args.node).await?;
-    let (rows, _) = super::fetch(client, vec![place.name.clone()]).await?;
-    let copies = rows
-        .iter()
-        .flat_map(|row| &row.nodes)
-        .filter(|on| on.hostname == place.node || on.id.starts_with(&place.node));
-    let tasks: Vec<_> = copies
-        .flat_map(|on| &on.users)
-        .filter(|user| api::model::split_slot(user).1 > 0)
-        .collect();
     let archive = client.control().export_volume(place).await?.into_inner();
-    if !tasks.is_empty() {
-        output::note(format!(
-            "the volume is in use by {}; for a consistent copy of a database, scale its service to 0 first",
-            output::join(tasks)
-        ));
-    }
     let Some(path) = path else {
         return save::copy(reader(archive), io::stdout()).await;
     };

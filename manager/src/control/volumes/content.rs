@@ -88,17 +88,11 @@ pub async fn export(
     control: &Control,
     place: VolumePlace,
 ) -> Result<ReplyStream<DataChunk>, Status> {
-    let holder = |state: &State| {
-        refuse_plugin(state, &place.name)?;
-        data_node(
-            state,
-            choose(find(&observe(state), &place.name)?, &place.node, "--node")?.node,
-        )
-    };
-    let node = control.read(holder).await??;
+    let plan = |state: &State| planner::export::plan(state, &place);
+    let (node, request) = control.read(plan).await??;
     let archive = control
         .data_client(&node)
-        .export_volume(place)
+        .export_volume(request)
         .await
         .map_err(failed_on(&node))?;
     Ok(Box::pin(archive.into_inner().map_err(failed_on(&node))))

@@ -36,7 +36,7 @@ use api::proto::{
 };
 use futures_util::stream::{BoxStream, StreamExt};
 use link::{Link, Reporter};
-use repository::{Check, List, Open, Prune};
+use repository::{Check, List, Open, Prune, Reads};
 use rpc::chunks::Chunks;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -168,14 +168,26 @@ impl Repositories for RepositoryService {
     }
 
     async fn check(&self, request: Request<CheckRequest>) -> Reply<Reports> {
-        let CheckRequest { access, read_data } = request.into_inner();
+        let CheckRequest {
+            access,
+            read_data,
+            is_scheduled,
+        } = request.into_inner();
+        let reads = if read_data {
+            Reads::All
+        } else if is_scheduled {
+            Reads::DailyPart
+        } else {
+            Reads::NextPart
+        };
         Ok(self.reported(|worker, reporter| async move {
             let link = Link::new(&worker.node, access)?;
-            let checked = link.run(Check { read_data }, &reporter).await?;
+            let checked = link.run(Check { reads }, &reporter).await?;
             Ok(RepositoryReport {
                 checked: Some(CheckedRepository {
                     snapshots: checked.snapshots,
                     bytes: checked.bytes,
+                    bytes_read: checked.bytes_read,
                 }),
                 ..RepositoryReport::default()
             })

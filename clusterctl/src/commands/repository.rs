@@ -80,13 +80,14 @@ Examples:
     },
     /// Check that all snapshots of a backup repository are complete
     #[command(after_help = "\
-The leader also checks each repository daily, without --read-data. `clusterctl status` shows a check that has failed.
+Also downloads and verifies a thirtieth of the data, at most 1 GB, and continues there the next time. The leader runs this \
+check daily. `clusterctl status` shows a check that has failed.
 
 Examples:
   clusterctl repository check offsite
   clusterctl repository check --read-data offsite")]
     Check {
-        /// Also download and verify all data
+        /// Download and verify all data
         #[arg(long)]
         read_data: bool,
         #[command(flatten)]
@@ -335,6 +336,7 @@ async fn check(client: &Client, request: CheckRepositoryRequest, format: FormatA
         name: String,
         snapshots: u64,
         bytes: u64,
+        bytes_read: u64,
         read_data: bool,
     }
     let reports = client.control().check_repository(request.clone()).await?;
@@ -345,15 +347,20 @@ async fn check(client: &Client, request: CheckRepositoryRequest, format: FormatA
             name: request.name,
             snapshots: found.snapshots,
             bytes: found.bytes,
+            bytes_read: found.bytes_read,
             read_data: request.read_data,
         }),
         Format::Table => output::line(format!(
-            "Repository {} has no errors: {} {} in {}{}.",
+            "The check of repository {} found no errors: {} {} in {}, {}.",
             request.name,
             found.snapshots,
             plural(found.snapshots, "snapshot", "snapshots"),
             output::bytes(found.bytes),
-            if request.read_data { ", all read" } else { "" }
+            if request.read_data || found.bytes_read >= found.bytes {
+                "all read".to_owned()
+            } else {
+                format!("of which it read {}", output::bytes(found.bytes_read))
+            }
         )),
     }
 }

@@ -78,7 +78,7 @@ impl Work for Job {
     }
 }
 
-/// Checks a repository, and records the result.
+/// Checks a repository, and records the result. The scheduled check has no `user`.
 pub(crate) async fn run_check(
     leader: &Leader,
     user: Option<&Principal>,
@@ -88,11 +88,12 @@ pub(crate) async fn run_check(
 ) -> Result<RepositoryReport, Status> {
     let result = async {
         let mut session = Session::nearest(leader, repository).await?;
-        let access = session.access.take();
-        let call = session
-            .client
-            .check(CheckRequest { access, read_data })
-            .await;
+        let request = CheckRequest {
+            access: session.access.take(),
+            read_data,
+            is_scheduled: user.is_none(),
+        };
+        let call = session.client.check(request).await;
         session.follow(call, show).await
     }
     .await;

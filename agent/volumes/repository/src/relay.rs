@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{ErrorKind, Result};
 use crate::store::folder::Folder;
-use crate::store::{CONFIG, Store, Stored};
+use crate::store::{CHECK_POSITION, CONFIG, FAILED_PACKS, Store, Stored};
 
 /// Number of connections that a process opens at most.
 pub const CONNECTIONS_MAX: usize = 8;
@@ -28,12 +28,13 @@ const CALL_BYTES_MAX: u64 = 4 << 10;
 /// Time without a byte after which the other machine counts as lost.
 const SILENCE_MAX: Duration = Duration::from_mins(5);
 /// Folders whose files the other side may change. It can only read `config` and `keys`.
-const WRITABLE: [&str; 5] = [
+const WRITABLE: [&str; 6] = [
     "data",
     "index",
     "locks",
     "snapshots",
     crate::archive::FOLDER,
+    FAILED_PACKS,
 ];
 
 #[derive(Serialize, Deserialize)]
@@ -115,6 +116,9 @@ fn perform(
 
 /// Refuses a path that is no part of a repository.
 fn allowed(path: &str, changes: bool) -> Result<&str> {
+    if path == CHECK_POSITION {
+        return Ok(path);
+    }
     let names: Vec<&str> = path.split('/').collect();
     let is_id = |name: &&str| !name.is_empty() && name.bytes().all(|b| b.is_ascii_hexdigit());
     let is_known = match changes {

@@ -364,8 +364,17 @@ pub struct CatchUp {
 /// Checks that all snapshots are complete.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Check {
-    /// Also downloads and verifies all data.
-    pub read_data: bool,
+    pub reads: Reads,
+}
+
+/// The data that a [`Check`] downloads and verifies, besides the listings of all folders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reads {
+    /// A thirtieth of the data, and at most 1 GB. Each check continues where the last one has ended.
+    NextPart,
+    /// The next part, unless a check has read one today. The hourly repeats of a failed check thus download no further ones.
+    DailyPart,
+    All,
 }
 
 /// The result of a check that found no damage. Damage is an error of kind `Damaged`.
@@ -374,6 +383,8 @@ pub struct Checked {
     pub snapshots: u64,
     /// Size of the repository's data.
     pub bytes: u64,
+    /// Size of the data that was downloaded and verified.
+    pub bytes_read: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use rustic_core::{FileType, Id};
 use serde_json::json;
 use zstd::bulk::Decompressor;
 
-use super::Session;
+use super::{Session, failed_packs};
 use crate::backend::path_of;
 use crate::cipher::{Cipher, id_of, id_of_parts};
 use crate::error::{Result, damaged, lost};
@@ -90,8 +90,11 @@ fn fetch_run(store: &dyn Store, cipher: &Cipher, run: &[Blob]) -> Result<Vec<(Id
     let opened = run
         .iter()
         .map(|blob| Some((blob.id, opener.open(blob, &data, start)?)));
-    (opened.collect::<Option<_>>())
-        .ok_or_else(|| lost(format!("the file {path} has wrong content")))
+    let Some(opened) = opened.collect() else {
+        failed_packs::add(store, &run[0].pack);
+        return Err(lost(format!("the file {path} has wrong content")));
+    };
+    Ok(opened)
 }
 
 /// Decrypts and verifies blobs.

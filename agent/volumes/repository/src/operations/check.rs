@@ -1,15 +1,18 @@
 //! Checks a repository while backups continue.
 
+use std::time::SystemTime;
+
 use rustic_core::FileType;
 use rustic_core::repofile::SnapshotId;
 
 use super::index::{Index, Verify};
+use super::rotation::Position;
 use super::{Session, snapshots};
 use crate::backend::path_of;
 use crate::child::progress;
 use crate::error::{Result, lost};
 use crate::parallel;
-use crate::request::{Check, Checked, Phase};
+use crate::request::{Check, Checked, Phase, Reads};
 
 const NAMES_SHOWN: usize = 3;
 const WALKERS: usize = 4;
@@ -24,14 +27,26 @@ pub(super) struct Findings<'a> {
 pub(super) fn check(session: &Session, request: &Check) -> Result<Checked> {
     session.lock_for_reading()?;
     progress::begin(Phase::Checking);
-    let verify = match request.read_data {
-        true => Verify::All,
-        false => Verify::Trees,
+    let verify = match request.reads {
+        Reads::All => Verify::All,
+        Reads::NextPart | Reads::DailyPart => {
+            let position = Position::load(session)?;
+            if request.reads == Reads::DailyPart && position.is_recent() {
+                Verify::Trees
+            } else {
+                Verify::TreesAndPart(position.pack)
+            }
+        }
     };
     let found = examine(session, verify)?;
-    let damage = found.index.damage.iter();
+    let survey = &found.index.survey;
+    if let Some(pack) = survey.part_end {
+        let read_at = Some(SystemTime::now());
+        Position { pack, read_at }.save(session);
+    }
+    let damage = survey.damage.iter();
     let mut files: Vec<_> = damage.map(|file| path_of(file.kind, &file.id)).collect();
-    if request.read_data {
+    if request.reads == Reads::All {
         files.extend(super::archive::damaged_pieces(session)?);
     }
     let short = |id: &SnapshotId| id.to_hex()[..8].to_owned();
@@ -40,6 +55,7 @@ pub(super) fn check(session: &Session, request: &Check) -> Result<Checked> {
         return Ok(Checked {
             snapshots: found.snapshots,
             bytes: session.bytes(FileType::Pack)?,
+            bytes_read: survey.bytes_read,
         });
     }
     let mut problem = match ids.is_empty() {

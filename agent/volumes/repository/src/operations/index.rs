@@ -11,8 +11,8 @@ use rustic_core::repofile::{BlobType, IndexFile, IndexPack, Node, NodeType, Tree
 use rustic_core::{DataId, FileType, Id, IndexedFullStatus, ReadBackend, Repository, TreeId};
 use volume_data::tree::check_depth;
 
-use super::Session;
 use super::blobs::{self, Blob};
+use super::{Session, failed_packs, rotation};
 use crate::backend::path_of;
 use crate::child::progress;
 use crate::cipher::id_of;
@@ -23,12 +23,14 @@ const FILE_READERS: usize = 8;
 /// Each holds a pack in memory.
 const PACK_READERS: usize = 4;
 
-/// The packs that are read and verified. Of the others, only the size is compared.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// The packs that are read and verified. Of the others, only the size is compared, unless they have failed before.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Verify {
     /// Packs that share a tree with another one, which a backup may have saved in its place.
     Doubles,
     Trees,
+    /// The trees, and the [part](rotation::part) of the data that begins after this ID.
+    TreesAndPart(Id),
     All,
 }
 
@@ -41,8 +43,17 @@ pub struct Damage {
     pub remains: Vec<Blob>,
 }
 
+/// Result of a [`survey`].
+pub struct Survey {
+    pub damage: Vec<Damage>,
+    /// Size of the packs that were read.
+    pub bytes_read: u64,
+    /// Last pack of the part of the data that was read.
+    pub part_end: Option<Id>,
+}
+
 /// Finds the damaged files, and hides them from the next reading of the index by rustic_core.
-pub(super) fn survey(session: &Session, verify: Verify) -> Result<Vec<Damage>> {
+pub(super) fn survey(session: &Session, verify: Verify) -> Result<Survey> {
     let Session {
         backend, cipher, ..
     } = session;
@@ -66,18 +77,42 @@ pub(super) fn survey(session: &Session, verify: Verify) -> Result<Vec<Damage>> {
     for pack in packs.iter().filter(|pack| has_trees(pack)) {
         (pack.blobs.iter()).for_each(|blob| *copies.entry(blob.id).or_insert(0) += 1);
     }
+    let part = match verify {
+        Verify::TreesAndPart(after) => {
+            let with_data = packs.iter().filter(|pack| !has_trees(pack));
+            let sized: Vec<_> = with_data
+                .map(|pack| (*pack.id, pack.pack_size().into()))
+                .collect();
+            rotation::part(&sized, after)
+        }
+        Verify::Doubles | Verify::Trees | Verify::All => Vec::new(),
+    };
+    let in_part: HashSet<&Id> = part.iter().collect();
+    let failed = failed_packs::list(&*session.store)?;
+    let has_right_size = |pack: &IndexPack| sizes.get(&*pack.id) == Some(&pack.pack_size());
     packs.retain(|pack| {
-        let has_double = || pack.blobs.iter().any(|blob| copies[&blob.id] > 1);
-        verify == Verify::All
-            || sizes.get(&*pack.id) != Some(&pack.pack_size())
-            || has_trees(pack) && (verify == Verify::Trees || has_double())
+        let is_asked = match verify {
+            Verify::Doubles => {
+                has_trees(pack) && pack.blobs.iter().any(|blob| copies[&blob.id] > 1)
+            }
+            Verify::Trees | Verify::TreesAndPart(_) => {
+                has_trees(pack) || in_part.contains(&*pack.id)
+            }
+            Verify::All => true,
+        };
+        is_asked || !has_right_size(pack) || failed.contains(&*pack.id)
     });
-    if verify == Verify::All {
-        progress::set_total(packs.iter().map(|pack| u64::from(pack.pack_size())).sum());
+    let bytes_read = packs.iter().map(|pack| u64::from(pack.pack_size())).sum();
+    let shows_progress = matches!(verify, Verify::TreesAndPart(_) | Verify::All);
+    if shows_progress {
+        progress::set_total(bytes_read);
     }
     let found = parallel::map(&packs, PACK_READERS, |pack| {
         let damage = examine(session, pack)?;
-        if verify == Verify::All {
+        if damage.is_some() && has_right_size(pack) && !failed.contains(&*pack.id) {
+            failed_packs::add(&*session.store, &pack.id);
+        }
+        if shows_progress {
             progress::advance(pack.pack_size().into());
         }
         Ok(damage)
@@ -107,7 +142,11 @@ pub(super) fn survey(session: &Session, verify: Verify) -> Result<Vec<Damage>> {
         corrected.insert(id, content);
     }
     backend.replace_index(corrected);
-    Ok(damage)
+    Ok(Survey {
+        damage,
+        bytes_read,
+        part_end: part.last().copied(),
+    })
 }
 
 fn examine(session: &Session, pack: &IndexPack) -> Result<Option<Damage>> {
@@ -141,7 +180,7 @@ pub(super) struct Index<'a> {
     session: &'a Session,
     repository: Repository<IndexedFullStatus>,
     remains: HashMap<Id, Blob>,
-    pub damage: Vec<Damage>,
+    pub survey: Survey,
     /// The results of [`Self::is_complete`] for all trees so far.
     verdicts: Mutex<HashMap<TreeId, bool>>,
     /// The packs that those trees need.
@@ -150,13 +189,13 @@ pub(super) struct Index<'a> {
 
 impl<'a> Index<'a> {
     pub fn load(session: &'a Session, verify: Verify) -> Result<Self> {
-        let damage = survey(session, verify)?;
-        let remains = damage.iter().flat_map(|pack| &pack.remains);
+        let survey = survey(session, verify)?;
+        let remains = survey.damage.iter().flat_map(|pack| &pack.remains);
         Ok(Self {
             session,
             repository: session.reopen()?.to_indexed()?,
             remains: remains.map(|blob| (blob.id, blob.clone())).collect(),
-            damage,
+            survey,
             verdicts: Mutex::default(),
             used: Mutex::default(),
         })

@@ -4,11 +4,13 @@ mod archive;
 mod backup;
 mod blobs;
 mod check;
+mod failed_packs;
 mod forget;
 mod index;
 mod open;
 mod prune;
 mod restore;
+mod rotation;
 mod snapshots;
 
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::index::{self, Verify};
-use super::{Session, archive, blobs, check, snapshots};
+use super::{Session, archive, blobs, check, failed_packs, snapshots};
 use crate::backend::path_of;
 use crate::child::{failure, progress};
 use crate::error::{Result, damaged, lost};
@@ -67,15 +67,15 @@ pub(super) fn delete_unused(session: &Session) -> Result<()> {
     // Without locks, rustic_core only marks packs, in a way that restic doesn't read.
     options.instant_delete = true;
     options.max_repack = format!("{repack_bytes} B").parse()?;
-    let damage = index::survey(session, Verify::Doubles)?;
+    let damage = index::survey(session, Verify::Doubles)?.damage;
     let plan = (session.repository.prune_plan(&options))
         .map_err(|_| lost("no data was deleted, because a snapshot is unreadable or incomplete"))?;
     session.repository.prune(&options, plan)?;
     // The plan has proved that no snapshot needs the damaged files.
-    match damage.is_empty() {
-        true => Ok(()),
-        false => repair(session, Verify::Doubles),
+    if !damage.is_empty() {
+        repair(session, Verify::Doubles)?;
     }
+    failed_packs::clear(&*session.store)
 }
 
 /// Returns the room that is left beside a second copy of the index.
@@ -127,7 +127,7 @@ fn remove_damaged(session: &Session) -> Result<Vec<SnapshotId>> {
 /// Replaces each damaged pack with its remains, and makes the index name exactly the stored packs.
 fn repair(session: &Session, verify: Verify) -> Result<()> {
     let backend = &session.backend;
-    for file in index::survey(session, verify)? {
+    for file in index::survey(session, verify)?.damage {
         if !file.remains.is_empty() {
             let path = path_of(file.kind, &file.id);
             let content = session.store.read(&path, None)?.unwrap_or_default();

@@ -19,6 +19,10 @@ use crate::request::Access;
 
 /// The file whose existence makes a location a repository.
 pub const CONFIG: &str = "config";
+/// The folder with an empty file for each pack that has had wrong content.
+pub const FAILED_PACKS: &str = "failed-packs";
+/// The file with the position at which the next check continues to read data.
+pub const CHECK_POSITION: &str = "check-position";
 
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct Stored {

@@ -58,7 +58,7 @@ fn cure(fixture: &Fixture) -> Result<Vec<String>> {
         remove: Vec::new(),
         remove_damaged: true,
     })?;
-    fixture.run(Check { read_data: true })?;
+    fixture.run(Check { reads: Reads::All })?;
     Ok(pruned.removed)
 }
 
@@ -94,8 +94,62 @@ fn a_backup_after_a_loss_is_complete() -> Result<()> {
 }
 
 #[test]
+fn a_backup_does_not_reuse_a_pack_that_has_failed_a_check_or_a_restore() -> Result<()> {
+    for is_checked in [true, false] {
+        let fixture = Fixture::new(None)?;
+        fs::write(fixture.source.join("file"), random(50_000))?;
+        let old = save(&fixture)?;
+        flip(&old.data)?;
+        if is_checked {
+            let reads = Reads::DailyPart;
+            assert_fails(fixture.run(Check { reads }), ErrorKind::Damaged, CURE);
+        } else {
+            assert!(fixture.restore(&old.id, "/volumes/db").is_err());
+        }
+        let saved = fixture.run(fixture.backup())?;
+        assert!(saved.warnings[0].message.contains("has lost data"));
+        for id in [&saved.snapshot.id, &old.id] {
+            let restored = fixture.restore(id, "/volumes/db")?;
+            assert_eq!(describe(&restored)?, describe(&fixture.source)?);
+        }
+        fixture.run(prune(&[]))?;
+        assert_eq!(fixture.files("failed-packs").len(), 0);
+        assert_eq!(fixture.run(fixture.backup())?.warnings, []);
+        fixture.restic(&["check", "--read-data"])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn checks_read_one_part_after_the_other() -> Result<()> {
+    let fixture = Fixture::new(None)?;
+    let mut packs = Vec::new();
+    for _ in 0..4 {
+        fs::write(fixture.source.join("file"), random(50_000))?;
+        packs.push(save(&fixture)?.data);
+    }
+    let check = |reads| fixture.run(Check { reads });
+    assert!((50_000..100_000).contains(&check(Reads::DailyPart)?.bytes_read));
+    assert!(check(Reads::DailyPart)?.bytes_read < 50_000);
+    let all = check(Reads::All)?;
+    assert_eq!(all.bytes_read, all.bytes);
+
+    for pack in &packs {
+        flip(pack)?;
+    }
+    for failed in 1..=packs.len() {
+        assert_fails(check(Reads::NextPart), ErrorKind::Damaged, CURE);
+        assert_eq!(fixture.files("failed-packs").len(), failed);
+    }
+    Ok(())
+}
+
+#[test]
 fn only_the_snapshots_that_need_a_damaged_blob_are_removed() -> Result<()> {
-    for (damage, read_data) in [(flip as fn(&Path) -> _, true), (halve, false)] {
+    for (damage, reads, intact) in [
+        (flip as fn(&Path) -> _, Reads::All, 2),
+        (halve, Reads::NextPart, 1),
+    ] {
         let fixture = Fixture::new(None)?;
         let names = ["a", "b", "c"];
         for name in names {
@@ -123,10 +177,10 @@ fn only_the_snapshots_that_need_a_damaged_blob_are_removed() -> Result<()> {
         damage(&all.data)?;
         let restores = |id: &String| fixture.restore(id, "/volumes/db").is_ok();
         let (good, mut bad): (Vec<_>, Vec<_>) = ids.into_iter().partition(restores);
-        assert_eq!(good.len(), if read_data { 2 } else { 1 });
+        assert_eq!(good.len(), intact);
 
         let message = fixture
-            .run(Check { read_data })
+            .run(Check { reads })
             .expect_err("damaged")
             .to_string();
         assert!(message.ends_with(CURE), "{message}");
@@ -157,7 +211,9 @@ fn a_lost_index_is_rebuilt_and_unreadable_files_are_removed() -> Result<()> {
     }
     assert_eq!(fixture.run(List::default())?.len(), 1);
     assert_fails(
-        fixture.run(Check { read_data: false }),
+        fixture.run(Check {
+            reads: Reads::NextPart,
+        }),
         ErrorKind::Damaged,
         "11111111",
     );
@@ -186,7 +242,7 @@ fn the_newest_snapshot_that_can_be_restored_is_not_forgotten() -> Result<()> {
     // The damage ends with the last snapshot that it affects.
     change()?;
     assert_eq!(fixture.run(keep_last())?.removed.len(), 2);
-    fixture.run(Check { read_data: true })?;
+    fixture.run(Check { reads: Reads::All })?;
     Ok(())
 }
 

@@ -170,12 +170,9 @@ fn damage_fails_checks_and_restores() -> Result<()> {
     let mut content = fs::read(data)?;
     content[50_000] ^= 1;
     fs::write(data, content)?;
-    assert_eq!(fixture.run(Check { read_data: false })?.snapshots, 1);
-    assert_fails(
-        fixture.run(Check { read_data: true }),
-        ErrorKind::Damaged,
-        name,
-    );
+    for reads in [Reads::NextPart, Reads::All] {
+        assert_fails(fixture.run(Check { reads }), ErrorKind::Damaged, name);
+    }
     assert_fails(
         fixture.restore(&id, "/volumes/db"),
         ErrorKind::Damaged,
@@ -183,7 +180,9 @@ fn damage_fails_checks_and_restores() -> Result<()> {
     );
     fs::remove_file(data)?;
     assert_fails(
-        fixture.run(Check { read_data: false }),
+        fixture.run(Check {
+            reads: Reads::NextPart,
+        }),
         ErrorKind::Damaged,
         name,
     );

@@ -52,7 +52,7 @@ fn a_running_backup_keeps_prunes_away_and_a_killed_one_harms_nothing() -> Result
     assert!(refusal.to_string().contains("already locked"), "{refusal}");
     assert!(!fixture.run(forget(Keep::default()))?.pruned);
     assert_ne!(fixture.files("data"), packs);
-    assert_eq!(fixture.run(Check { read_data: true })?.snapshots, 1);
+    assert_eq!(fixture.run(Check { reads: Reads::All })?.snapshots, 1);
 
     drop(running);
     assert!(fixture.run(forget(Keep::default()))?.pruned);

@@ -161,7 +161,7 @@ fn forgetting_frees_the_data_of_one_series_only() -> Result<()> {
         kept
     );
 
-    assert!(fixture.run(Check { read_data: true })?.bytes < 150_000);
+    assert!(fixture.run(Check { reads: Reads::All })?.bytes < 150_000);
     fixture.restic(&["check", "--read-data"])?;
     let restored = fixture.restore(&kept.remove(3), "/volumes/db")?;
     assert_eq!(describe(&restored)?, describe(&fixture.source)?);

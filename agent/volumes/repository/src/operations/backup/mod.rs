@@ -137,7 +137,7 @@ fn save_content(
         let content = source.read(&mut builder).map(|sizes| Content {
             trees: builder.finish(),
             sizes,
-            is_repository_damaged: !index.damage.is_empty(),
+            is_repository_damaged: !index.survey.damage.is_empty(),
         });
         queue.close();
         content.map_err(failure::record)

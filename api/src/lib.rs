@@ -12,6 +12,7 @@
 //! - [`log_options`]: the options of logging drivers.
 //! - [`log_filter`]: the patterns of `logs --grep`.
 //! - [`findings`]: the rules of findings that both managers and clusterctl apply.
+//! - [`plan_text`]: plans of deploys, rollbacks and restores as users read them.
 //! - [`text`]: times, sizes and lists as messages show them.
 //! - [`backup`]: the format of backup files.
 //!
@@ -26,6 +27,7 @@ pub mod findings;
 pub mod log_filter;
 pub mod log_options;
 pub mod model;
+pub mod plan_text;
 pub mod proto;
 pub mod requests;
 #[cfg(feature = "sabotage")]

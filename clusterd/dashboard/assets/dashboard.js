@@ -272,6 +272,8 @@ async function submit(form, submitter) {
   const outcome = form.querySelector(".outcome");
   outcome.replaceChildren(parse(markup));
   if (isDeploy) outcome.focus();
+  // The plan may have changed.
+  else refreshDialog(form);
 }
 
 async function copy(button) {
@@ -298,7 +300,11 @@ function start() {
     clearTimeout(typing);
     if (keyOf(form) === "deploy") form.querySelector(".outcome").replaceChildren();
     else if (keyOf(form) === "log-search") typing = setTimeout(searchLog, TYPING_MS, form);
-    else if (dialog.contains(form)) refreshDialog(form);
+    else if (dialog.contains(form)) {
+      form.querySelector(".outcome").replaceChildren();
+      // A plan may read a backup repository, so it waits for a pause in the typing.
+      typing = setTimeout(refreshDialog, TYPING_MS, form);
+    }
   });
   document.addEventListener("submit", (event) => {
     const form = event.target;

@@ -1,10 +1,10 @@
 //! Output of `clusterctl deploy --plan`: what a deploy would change.
 
-use crate::output::{self, Format, plural};
+use crate::output::{self, Format};
 use anyhow::Result;
+use api::plan_text::{self, Line, LineKind};
 use api::proto::stack_change::Action;
 use api::proto::{SettingChange, StackChange};
-use api::setting_text::setting_line;
 use serde::Serialize;
 
 /// A change in `--plan --format json`.
@@ -30,13 +30,13 @@ struct Setting<'a> {
     new: Option<&'a str>,
 }
 
-/// Returns the sign of an action in the text, and its name in JSON.
-fn action(change: &StackChange) -> (char, &'static str) {
+/// Returns the name of an action in JSON.
+fn action(change: &StackChange) -> &'static str {
     match change.action() {
-        Action::Created => ('+', "created"),
-        Action::Changed => ('~', "changed"),
-        Action::Removed => ('-', "removed"),
-        Action::Unchanged => ('=', "unchanged"),
+        Action::Created => "created",
+        Action::Changed => "changed",
+        Action::Removed => "removed",
+        Action::Unchanged => "unchanged",
     }
 }
 
@@ -51,15 +51,7 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     if !crate::screen::is_brief() {
         return output::lines(&text(changes));
     }
-    // A person needs neither what stays nor the defaults of a new policy.
-    let mut shown = changes.to_vec();
-    shown.retain(|change| change.action() != Action::Unchanged);
-    for setting in shown.iter_mut().flat_map(|change| &mut change.settings) {
-        if is_backup_default(setting) {
-            setting.new = None;
-        }
-    }
-    output::lines(&diff(&shown))?;
+    output::lines(&indented(plan_text::brief_diff(changes)))?;
     output::line(summary(changes))
 }
 
@@ -94,10 +86,6 @@ pub fn show_for_stack(name: &str, changes: &[StackChange], format: Format) -> Re
     output::json(&rows)
 }
 
-fn is_backup_default(change: &SettingChange) -> bool {
-    change.setting.starts_with("backup.") && matches!(change.new.as_deref(), Some("" | "false"))
-}
-
 /// Prints the differences between two releases, without a summary.
 ///
 /// # Errors
@@ -105,7 +93,7 @@ fn is_backup_default(change: &SettingChange) -> bool {
 pub fn show_difference(changes: &[StackChange], format: Format) -> Result<()> {
     match format {
         Format::Json => show(changes, format),
-        _ => output::lines(&diff(changes)),
+        _ => output::lines(&indented(plan_text::diff(changes))),
     }
 }
 
@@ -113,7 +101,7 @@ fn row(change: &StackChange) -> Row<'_> {
     Row {
         kind: &change.kind,
         name: &change.name,
-        action: action(change).1,
+        action: action(change),
         settings: change.settings.iter().map(setting).collect(),
         tasks_restarted: change.tasks_restarted,
         tasks_stopped: change.tasks_stopped,
@@ -131,77 +119,29 @@ fn setting(change: &SettingChange) -> Setting<'_> {
     }
 }
 
-/// Returns the changes as a diff: each object with its old settings after `-` and its new ones after `+`.
-fn diff(changes: &[StackChange]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for change in changes {
-        let tasks: Vec<String> = [
-            (change.tasks_restarted, "restarts", "restart"),
-            (change.tasks_stopped, "stops", "stop"),
-            (change.tasks_started, "starts", "start"),
-        ]
-        .into_iter()
-        .filter(|(count, ..)| *count > 0)
-        .map(|(count, one, many)| {
-            format!(
-                "{count} {} {}",
-                plural(count, "task", "tasks"),
-                plural(count, one, many)
-            )
-        })
-        .collect();
-        let tasks = match tasks.is_empty() {
-            true => String::new(),
-            false => format!(": {}", tasks.join(", ")),
-        };
-        lines.push(format!(
-            "{} {} {}{tasks}",
-            action(change).0,
-            change.kind,
-            change.name
-        ));
-        if !change.replacement.is_empty() {
-            lines.push(format!("    {}", change.replacement));
+fn indented(lines: Vec<Line>) -> Vec<String> {
+    let texts = lines.into_iter().map(|line| match line.kind {
+        LineKind::Object(_) => line.text,
+        LineKind::Replacement | LineKind::OldSetting | LineKind::NewSetting => {
+            format!("    {}", line.text)
         }
-        for setting in &change.settings {
-            for (sign, value) in [('-', &setting.old), ('+', &setting.new)] {
-                if let Some(value) = value {
-                    let value = value.replace('\n', "\\n");
-                    let line = setting_line(&setting.setting, &value);
-                    lines.push(format!("    {sign} {line}"));
-                }
-            }
-        }
-    }
-    lines
+    });
+    texts.collect()
 }
 
 /// Returns the diff with a summary.
 fn text(changes: &[StackChange]) -> Vec<String> {
-    let mut lines = diff(changes);
+    let mut lines = indented(plan_text::diff(changes));
     lines.push(summary(changes));
     lines
 }
 
 fn summary(changes: &[StackChange]) -> String {
-    let counts = |wanted| {
-        changes
-            .iter()
-            .filter(|change| change.action() == wanted)
-            .count()
-    };
-    let restarts: u32 = changes.iter().map(|change| change.tasks_restarted).sum();
-    if counts(Action::Unchanged) == changes.len() {
-        return "Nothing would change.".into();
+    let summary = plan_text::summary(changes);
+    if plan_text::is_idle(changes) {
+        return summary;
     }
-    format!(
-        "{} created, {} changed, {} removed, {} unchanged; {restarts} {} restart. Nothing was deployed.",
-        counts(Action::Created),
-        counts(Action::Changed),
-        counts(Action::Removed),
-        counts(Action::Unchanged),
-        plural(restarts, "task would", "tasks would"),
-    )
+    format!("{summary} Nothing was deployed.")
 }
 
 #[cfg(test)]

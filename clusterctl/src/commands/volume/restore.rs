@@ -6,12 +6,11 @@ use crate::commands::wait;
 use crate::output::{self, Format, FormatArg};
 use crate::{follow, time};
 use anyhow::{Context, Result, bail};
-use api::message;
 use api::model::{
-    Command, Feature, LATEST, Message, RestoreSource, bin_origin, kept_origin, short_snapshot,
-    split_slot, unnamed_slot,
+    Command, Feature, LATEST, Message, RestoreSource, kept_origin, split_slot, unnamed_slot,
 };
 use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
+use api::{message, plan_text};
 use serde::Serialize;
 
 /// Restore a volume from a snapshot, a point in time or the bin (the trash), or put back data that was set aside
@@ -23,6 +22,7 @@ are restored too. If the volume's node is down or removed, another node gets the
 
 Examples:
   clusterctl volume restore --from offsite blog_mysql-data
+  clusterctl volume restore --plan shop_db
   clusterctl volume restore --at 14:31:50 shop_db
   clusterctl volume restore --snapshot 4f1c9a2e --node node3 blog_mysql-data
   clusterctl volume restore --snapshot 4f1c9a2e --as yesterday blog_mysql-data
@@ -51,11 +51,14 @@ pub struct Args {
     /// Volume to restore, if several nodes had one of this name: the slot or host name that `volume snapshots` shows
     #[arg(long, value_name = "COPY")]
     copy: Option<String>,
+    /// Show the data, the node and the services of the restore, without restoring
+    #[arg(long, conflicts_with = "detach")]
+    plan: bool,
     /// Exit once the restore has started; the same command without this option follows it
     #[arg(short, long)]
     detach: bool,
     /// Undo the volume's restore in progress
-    #[arg(long, conflicts_with_all = ["from", "snapshot", "at", "node", "new_name", "only", "copy", "detach"])]
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "at", "node", "new_name", "only", "copy", "plan", "detach"])]
     cancel: bool,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
@@ -80,6 +83,21 @@ struct Row<'a> {
     notes: &'a [String],
 }
 
+impl<'a> Row<'a> {
+    fn of(status: &'a RestoreStatus, state: &'a api::proto::VolumeRestore) -> Self {
+        Self {
+            volumes: &status.volumes,
+            services: &status.services,
+            node: &status.node,
+            repository: &state.repository,
+            snapshot: &state.snapshot,
+            taken_at: state.taken_at,
+            step: state.step().try_into().ok(),
+            notes: &status.notes,
+        }
+    }
+}
+
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let at = match args.at.as_deref() {
         Some("latest") => Some(LATEST),
@@ -87,6 +105,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     if at.is_some() {
         crate::commands::level::require(client, Feature::RESTORE_AT_TIME).await?;
+    }
+    if args.plan {
+        crate::commands::level::require(client, plan_text::RESTORE_PLAN).await?;
     }
     let target = args.new_name.clone().unwrap_or_else(|| args.volume.clone());
     let place = super::place(client, target, args.node).await?;
@@ -99,6 +120,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         only: args.only,
         copy: args.copy.unwrap_or_default(),
         at,
+        dry_run: args.plan,
     };
     let mut status = match args.cancel {
         true => client
@@ -113,6 +135,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .await?
         }
     };
+    if args.plan {
+        return show_plan(&status, args.format.format);
+    }
     if !args.cancel && !args.detach {
         let origin = kept_origin(&place.name).filter(|_| !status.volumes.contains(&place.name));
         status = follow(client, origin.unwrap_or(&place.name), status, args.timeout).await?;
@@ -146,17 +171,21 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
     match args.format.format {
         Format::Table => output::line(outcome(&status)).and_then(|()| output::lines(&status.notes)),
-        Format::Json => output::json(&Row {
-            volumes: &status.volumes,
-            services: &status.services,
-            node: &status.node,
-            repository: &state.repository,
-            snapshot: &state.snapshot,
-            taken_at: state.taken_at,
-            step: state.step().try_into().ok(),
-            notes: &status.notes,
-        }),
+        Format::Json => output::json(&Row::of(&status, &state)),
     }
+}
+
+fn show_plan(planned: &RestoreStatus, format: Format) -> Result<()> {
+    if format == Format::Json {
+        let state = planned.state.clone().unwrap_or_default();
+        return output::json(&Row {
+            step: None,
+            ..Row::of(planned, &state)
+        });
+    }
+    output::lines(&plan_text::restore(planned, jiff::Timestamp::now()))?;
+    output::lines(&planned.notes)?;
+    output::line("Nothing was restored.")
 }
 
 fn step(status: &RestoreStatus) -> RestoreStep {
@@ -166,40 +195,14 @@ fn step(status: &RestoreStatus) -> RestoreStep {
 
 /// Returns a sentence with the state of a restore.
 pub fn outcome(status: &RestoreStatus) -> String {
-    let state = status.state.clone().unwrap_or_default();
     let volumes = output::join(&status.volumes);
     let verb = match step(status) {
         RestoreStep::Undone => return format!("The restore of {volumes} is undone."),
         RestoreStep::Done => "Restored",
         _ => "Restoring",
     };
-    let others = output::join(status.volumes.iter().filter(|name| **name != state.source));
-    let (volumes, rest) =
-        match state.kind() == RestoreSource::PointInTime && status.volumes.len() > 1 {
-            true => (
-                &state.source,
-                format!(
-                    ", and {others} from snapshot {}",
-                    short_snapshot(&state.snapshot)
-                ),
-            ),
-            false => (&volumes, String::new()),
-        };
-    format!(
-        "{verb} {volumes} on node {} from {} {} ({}){rest}.",
-        status.node,
-        match state.kind() {
-            RestoreSource::SetAside if bin_origin(&state.source).is_some() =>
-                "the data that was removed at".to_owned(),
-            RestoreSource::SetAside => "the data that was set aside at".to_owned(),
-            RestoreSource::Live => format!("the data of {} at", state.source),
-            RestoreSource::PointInTime => "its archive, as of".to_owned(),
-            RestoreSource::Snapshot | RestoreSource::Dump =>
-                format!("snapshot {} of", short_snapshot(&state.snapshot)),
-        },
-        time::format_timestamp(state.taken_at),
-        time::ago(state.taken_at, jiff::Timestamp::now())
-    )
+    let data = plan_text::restored_data(status, jiff::Timestamp::now());
+    format!("{verb} {data}.")
 }
 
 /// Shows the restore of a volume until its services run again. Ctrl-C undoes it.

@@ -2,6 +2,7 @@
 
 use crate::fields::Fields;
 use crate::view::text;
+use api::proto::{RestoreVolumeRequest, RollbackStackRequest};
 use api::syntax::time::{self, Context, LaterToday};
 use tonic::Status;
 
@@ -116,6 +117,29 @@ impl Action {
             Ok(at) => Ok(at.as_millisecond()),
             Err(refusal) => Err(Status::invalid_argument(refusal.to_string())),
         }
+    }
+
+    pub fn rollback_request(&self) -> Result<RollbackStackRequest, Status> {
+        Ok(RollbackStackRequest {
+            stack: self.name.clone(),
+            to: Some(self.release()?),
+            level: api::model::LEVEL,
+            ..RollbackStackRequest::default()
+        })
+    }
+
+    pub fn restore_request(&self) -> Result<RestoreVolumeRequest, Status> {
+        let mut request = RestoreVolumeRequest {
+            name: self.name.clone(),
+            repository: self.from.clone(),
+            ..RestoreVolumeRequest::default()
+        };
+        if self.verb == Verb::RestoreAt {
+            request.at = Some(self.time()?);
+        } else {
+            request.snapshot.clone_from(&self.value);
+        }
+        Ok(request)
     }
 
     /// Returns the command line with the same effect.

@@ -1,16 +1,16 @@
 //! Deploy of a pasted Compose file. The first request returns the plan, and the second names that plan.
 
-use super::pasted;
+use super::{pasted, plan};
 use crate::fields::{FORM_MAX, Fields};
 use crate::pages::{Address, Page};
 use crate::response::{self, Response};
 use crate::session::{Session, within};
 use crate::view::parts::{self, Tone};
-use crate::view::text;
+use crate::view::{self, text};
 use api::model::StackSpec;
+use api::plan_text;
 use api::proto::stack_change::Action;
-use api::proto::{DeployStackReply, DeployStackRequest, GetStatusRequest, StackChange};
-use api::setting_text::setting_line;
+use api::proto::{DeployStackReply, DeployStackRequest, StackChange};
 use api::wire::Marked;
 use compose::FILE_LIMIT;
 use http::StatusCode;
@@ -74,7 +74,9 @@ async fn plan_or_deploy(
     spec: &StackSpec,
     warnings: &[String],
 ) -> Result<Markup, Status> {
-    check_level(session, spec).await?;
+    if let Some(feature) = spec.newest_feature() {
+        plan::require(session, feature).await?;
+    }
     let request = DeployStackRequest {
         dry_run: Some(spec.into()),
         level: api::model::LEVEL,
@@ -82,7 +84,7 @@ async fn plan_or_deploy(
     };
     let mut planned = with_remarks(session.write().deploy_stack(request).await?);
     planned.hide_unchecked_values();
-    let digest = digest(&spec.name, form.get("file"), &planned.changes);
+    let digest = response::digest(&(&spec.name, form.get("file"), plan::digest(&planned.changes)));
     let command = parts::command(&text::command(&["deploy", "-c", "compose.yml", &spec.name]));
     if form.get("plan") != digest {
         return Ok(html! {
@@ -90,7 +92,7 @@ async fn plan_or_deploy(
                 (parts::notice(Tone::Warn, "The file or the stack has changed since the plan. Nothing was deployed; this is the new plan."))
             }
             @for warning in warnings.iter().chain(&planned.notes) { (parts::notice(Tone::Warn, warning)) }
-            (plan(&planned.changes, &digest, &command))
+            (plan_card(&planned.changes, &digest, &command))
         });
     }
     let request = DeployStackRequest {
@@ -111,40 +113,14 @@ fn with_remarks(response: tonic::Response<DeployStackReply>) -> DeployStackReply
     reply
 }
 
-/// Refuses settings that a leader of an earlier release would drop without an error.
-async fn check_level(session: &Session, spec: &StackSpec) -> Result<(), Status> {
-    let Some(feature) = spec.newest_feature() else {
-        return Ok(());
-    };
-    let status = session
-        .write()
-        .get_status(GetStatusRequest::default())
-        .await?;
-    feature
-        .require(status.get_ref().level)
-        .map_err(|missing| Status::failed_precondition(missing.to_string()))
-}
-
-/// Identifies a plan. The numbers of tasks are left out, because they change while tasks restart.
-fn digest(stack: &str, file: &str, changes: &[StackChange]) -> String {
-    let objects: Vec<_> = changes
-        .iter()
-        .map(|change| (&change.kind, &change.name, change.action, &change.settings))
-        .collect();
-    response::digest(&(stack, file, objects))
-}
-
-fn plan(changes: &[StackChange], digest: &str, command: &Markup) -> Markup {
+fn plan_card(changes: &[StackChange], digest: &str, command: &Markup) -> Markup {
     let is_destructive = changes
         .iter()
         .any(|change| change.action() == Action::Removed || change.tasks_stopped > 0);
-    let is_empty = changes
-        .iter()
-        .all(|change| change.action() == Action::Unchanged);
     let content = html! {
-        ul.plan { @for one in changes { (change(one)) } }
         div.body {
-            @if is_empty { p { "Nothing would change." } } @else {
+            (view::plan::changes(changes))
+            @if !plan_text::is_idle(changes) {
                 (command)
                 div.buttons { button class=(if is_destructive { "danger" } else { "primary" }) name="plan" value=(digest) { "Deploy" } }
             }
@@ -153,38 +129,12 @@ fn plan(changes: &[StackChange], digest: &str, command: &Markup) -> Markup {
     parts::card("plan", "Plan", &content)
 }
 
-fn change(change: &StackChange) -> Markup {
-    let (tone, word) = match change.action() {
-        Action::Created => (Tone::Good, "create"),
-        Action::Changed => (Tone::Busy, "change"),
-        Action::Removed => (Tone::Bad, "remove"),
-        Action::Unchanged => (Tone::Idle, "keep"),
-    };
-    let tasks = [
-        ("restarts", change.tasks_restarted),
-        ("stops", change.tasks_stopped),
-        ("starts", change.tasks_started),
-    ];
-    html! {
-        li {
-            div.title {
-                (parts::badge(tone, word)) span { (change.kind) " " strong { (change.name) } }
-                @for (verb, count) in tasks { @if count > 0 { span.tag { (verb) " " (text::count(count, "task")) } } }
-            }
-            @for setting in &change.settings {
-                @if let Some(old) = &setting.old { del.bad { "− " (setting_line(&setting.setting, old)) } }
-                @if let Some(new) = &setting.new { ins.good { "+ " (setting_line(&setting.setting, new)) } }
-            }
-        }
-    }
-}
-
 fn deployed(stack: &str, done: &DeployStackReply, command: &Markup) -> Markup {
     let content = html! {
         div.body {
             (parts::notice(Tone::Good, &format!("Stack {stack} is being deployed.")))
             @for note in &done.notes { p { (parts::prose(note)) } }
-            @for url in &done.urls { p { (crate::view::services::route_link(url)) } }
+            @for url in &done.urls { p { (view::services::route_link(url)) } }
             (command)
             div.buttons { a.button.primary href=(Page::Stack.url_of(stack)) { "Open the stack" } }
         }

@@ -1,7 +1,8 @@
 //! The dialog that precedes an action: its effect, the user's choice, and its command.
 
 use super::action::{Action, Verb};
-use crate::session::Session;
+use super::plan;
+use crate::session::{Session, reason};
 use crate::view::parts::{self, Tone};
 use crate::view::{releases, text};
 use api::message;
@@ -57,6 +58,16 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
         Verb::BackUp => back_up(session, &action).await?,
         Verb::Restore | Verb::RestoreAt => restore(&action),
     };
+    // The dialog also opens if the leader refuses the plan, because another value may work.
+    let plan = plan::of(session, &action).await;
+    if let Err(status) = &plan
+        && matches!(
+            status.code(),
+            Code::PermissionDenied | Code::Unauthenticated
+        )
+    {
+        return Err(status.clone());
+    }
     Ok(html! {
         form {
             h2 id="dialog-title" { (question.label) " " (action.name) }
@@ -64,11 +75,16 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
             input type="hidden" name="name" value=(action.name);
             input type="hidden" name="from" value=(action.from);
             (question.body)
+            @match &plan {
+                Ok(None) => {}
+                Ok(Some(plan)) => div id="plan" { input type="hidden" name="plan" value=(plan.digest); (plan.text) },
+                Err(status) => div id="refusal" { (parts::error(reason(status))) },
+            }
             (parts::command(&action.command()))
             div.outcome data-keep {}
             div.buttons {
                 button type="button" data-close autofocus[question.is_destructive] { "Cancel" }
-                button class=(if question.is_destructive { "danger" } else { "primary" }) { (question.label) }
+                button class=(if question.is_destructive { "danger" } else { "primary" }) disabled[plan.is_err()] { (question.label) }
             }
         }
     })
@@ -127,7 +143,6 @@ async fn release(session: &Session, action: &Action) -> Result<Question, Status>
             "release {number} is no longer kept; reload the page"
         ))
     })?;
-    let images = target.new_images(kept.first());
     let body = html! {
         input type="hidden" name="value" value=(number);
         p {
@@ -136,8 +151,7 @@ async fn release(session: &Session, action: &Action) -> Result<Question, Status>
             @if !target.user.is_empty() { " by " (target.user) }
             @if !target.message.is_empty() { ": " (target.message) }
         }
-        @if !images.is_empty() { p { "Images: " code { (images.join(", ")) } } }
-        p { "Volumes keep their data, and migrations don't run again." }
+        p { "No backup is restored, and migrations don't run again." }
     };
     Ok(Question {
         label: "Roll back",
@@ -197,7 +211,6 @@ async fn relocate(session: &Session, action: &mut Action) -> Result<Question, St
 
 fn restore(action: &Action) -> Question {
     let body = html! {
-        p { "The volume's services stop briefly, and continue with the earlier data. Their other volumes return to the same snapshot. The present data is set aside." }
         @if action.verb == Verb::RestoreAt {
             label { "Time, with Z for UTC or an offset such as +01:00" input name="value" value=(action.value) required; }
         } @else {

@@ -5,6 +5,7 @@ mod backups;
 pub mod deploy;
 mod dialog;
 mod pasted;
+mod plan;
 
 use api::wire::Marked;
 pub(crate) use backups::Backups;
@@ -16,9 +17,8 @@ use crate::view::parts::{self, Tone};
 use crate::view::text;
 use action::{Action, Verb};
 use api::proto::{
-    Availability, BackUpVolumeRequest, RestartServiceRequest, RestoreVolumeRequest,
-    RollbackServiceRequest, RollbackStackRequest, ScaleServiceRequest, StartServicesRequest,
-    StopServicesRequest, UpdateNodeRequest, VolumePlace,
+    Availability, BackUpVolumeRequest, RestartServiceRequest, RollbackServiceRequest,
+    ScaleServiceRequest, StartServicesRequest, StopServicesRequest, UpdateNodeRequest, VolumePlace,
 };
 use http::StatusCode;
 use maud::html;
@@ -36,11 +36,25 @@ pub(crate) async fn ask(session: &Session, query: &Fields) -> Result<Response, S
 /// Runs an action, and returns a message with its command.
 pub(crate) async fn run(session: &Session, form: &Fields) -> Result<Response, Status> {
     let action = Action::parse(form)?;
+    within(CALL_BOUND, check_plan(session, &action, form.get("plan"))).await?;
     let mut remarks = Vec::new();
     let outcome = within(CALL_BOUND, call(session, &action, &mut remarks)).await?;
     let message = html! {
     @for remark in &remarks { (parts::notice(Tone::Warn, remark)) } (parts::notice(Tone::Good, &outcome)) (parts::command(&action.command())) };
     Ok(response::html(StatusCode::OK, message))
+}
+
+/// Refuses an action whose plan is no longer the one that its dialog has shown.
+async fn check_plan(session: &Session, action: &Action, shown: &str) -> Result<(), Status> {
+    if shown.is_empty() {
+        return Ok(());
+    }
+    match plan::of(session, action).await? {
+        Some(plan) if plan.digest != shown => Err(Status::aborted(
+            "the plan has changed, so nothing was done; check the new plan, and confirm it",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the outcome, and adds the remarks of the reply.
@@ -107,13 +121,7 @@ async fn call(
         }
         Verb::Release => {
             let number = action.release()?;
-            let request = RollbackStackRequest {
-                stack: name.clone(),
-                to: Some(number),
-                level: api::model::LEVEL,
-                ..RollbackStackRequest::default()
-            };
-            let reply = client.rollback_stack(request).await?;
+            let reply = client.rollback_stack(action.rollback_request()?).await?;
             *remarks = rpc::remarks::read(reply.metadata()).wire_text();
             format!("Rolling {name} back to release {number}.")
         }
@@ -143,15 +151,7 @@ async fn call(
                 .join("\n")
         }
         Verb::Restore | Verb::RestoreAt => {
-            let mut request = RestoreVolumeRequest {
-                name: name.clone(),
-                repository: action.from.clone(),
-                ..RestoreVolumeRequest::default()
-            };
-            match action.verb {
-                Verb::RestoreAt => request.at = Some(action.time()?),
-                _ => request.snapshot.clone_from(&action.value),
-            }
+            let request = action.restore_request()?;
             let status = client.restore_volume(request).await?.into_inner();
             *remarks = status.notes;
             format!(

@@ -4,6 +4,7 @@ pub mod chart;
 pub mod findings;
 pub mod layout;
 pub mod parts;
+pub mod plan;
 pub mod releases;
 pub mod services;
 pub mod stacks;

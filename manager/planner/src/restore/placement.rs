@@ -5,10 +5,10 @@ use crate::lookup;
 use crate::refusal::Refusal;
 use crate::repositories::{able_node, check_archives};
 use api::model::{
-    Availability, CopyState, Message, Node, NodeId, RestoreSource, Role, Service, data_title,
-    split_slot,
+    Availability, CopyState, Message, Node, NodeId, RestoreOwner, RestoreSource, Role, Service,
+    data_title, split_slot,
 };
-use api::{message, warning};
+use api::{advice, message, warning};
 use scheduler::volumes::{SlotRef, backups, moves, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,8 +29,17 @@ pub fn node(
         None => best_free_node(target, parts, &services)?,
     };
 
+    let obstacle = restores::obstacle(target.state, &services, &to);
+    if let Some(obstacle) = &obstacle
+        && target.node.is_none()
+        && usable_home.is_none()
+        && let Some(home) = home.and_then(|id| target.state.nodes().get(&id))
+    {
+        return Err(refuse_stranding(target, obstacle, home, &to));
+    }
+
     let mut doubts = Vec::new();
-    doubts.extend(restores::obstacle(target.state, &services, &to));
+    doubts.extend(obstacle);
     if let Some(home) = home
         && home != to.id
     {
@@ -47,6 +56,22 @@ pub fn node(
     }
     notes.extend(doubts.iter().map(|doubt| warning!("{doubt}")));
     Ok(to)
+}
+
+/// Refuses to restore the data of a node that is down on one where its service can't run. The service would stay down even after
+/// the return of its own node, whose newer data would then be set aside.
+fn refuse_stranding(target: &Target<'_>, obstacle: &str, home: &Node, to: &Node) -> Refusal {
+    let mut text = message!(
+        "{} is on node {}, which is down, and {obstacle}", data_title(target.origin), lookup::name(home);
+        "bring that node back, or let the service run on another node first"
+    );
+    if target.owner == RestoreOwner::Itself {
+        text = text.and(advice!(
+            "--node {} restores the files there anyway",
+            lookup::name(to)
+        ));
+    }
+    Refusal::first(text)
 }
 
 /// Returns the services that use the volumes.

@@ -9,7 +9,7 @@ use api::model::{
     data_title,
 };
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace, VolumeSnapshot};
-use api::state::State;
+use api::state::{Op, State};
 use api::wire::Marked;
 use planner::findings::backups::restore_wait;
 use planner::refusal::Refusal;
@@ -19,7 +19,7 @@ use planner::restore::{Planned, filled_volume, put_back};
 use planner::volumes::bin;
 use planner::{lookup, volumes};
 use rpc::messages::{of_status, refusal};
-use scheduler::volumes::{observe, put, restores};
+use scheduler::volumes::{Observed, observe, put, restores};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::Status;
@@ -83,30 +83,25 @@ pub async fn start(
             restore.is_some_and(|restore| repeats(state, &request, restore))
         })
         .await?;
-    let mut notes = if is_running {
-        Vec::new()
-    } else if is_put_back {
-        control
-            .change(|state, _| put_back::begin(state, &request, &mut rand::random).map(change_of))
-            .await?
-    } else {
-        start_from_backup(control, &request).await?
-    };
-    notes.extend(remark);
-    let started = control
-        .read(|state| status(control, state, target))
-        .await??;
-    Ok(RestoreStatus {
-        notes: notes.wire_text(),
-        notes_marks: notes.wire_marks(),
-        ..started
-    })
+    if is_running && !request.dry_run {
+        let running = control
+            .read(|state| status(control, state, target))
+            .await??;
+        return Ok(running);
+    }
+    if is_put_back {
+        let plan = |state: &State| put_back::begin(state, &request, &mut rand::random);
+        return begin(control, &request, plan).await;
+    }
+    start_from_backup(control, &request, remark).await
 }
 
+/// Begins a restore from a repository. `remark` becomes its last note.
 async fn start_from_backup(
     control: &Control,
     request: &RestoreVolumeRequest,
-) -> Result<Vec<Message>, Status> {
+    remark: Option<Message>,
+) -> Result<RestoreStatus, Status> {
     let name = &request.name;
     let repository = control.read_own(|state| {
         volumes::refuse_plugin(state, filled_volume(request))?;
@@ -121,19 +116,49 @@ async fn start_from_backup(
     };
     let candidates = control.read_own(|state| backup::candidates(state, request, snapshots))?;
     let choice = settled(control, request, &candidates, backup::command_with)?;
-    control
-        .change(|state, _| {
-            find(state, &choice.snapshot.repository)?;
-            backup::begin(state, request, &choice, &mut rand::random).map(change_of)
-        })
-        .await
+    begin(control, request, |state| {
+        find(state, &choice.snapshot.repository)?;
+        let mut planned = backup::begin(state, request, &choice, &mut rand::random)?;
+        planned.notes.extend(remark.clone());
+        Ok(planned)
+    })
+    .await
 }
 
-fn change_of(planned: Planned) -> Change<Vec<Message>> {
-    Change {
-        ops: planned.ops,
-        answer: planned.notes,
-    }
+/// Begins the restore that `plan` returns, unless the request is a dry run. Returns its first status, with the plan's notes.
+async fn begin(
+    control: &Control,
+    request: &RestoreVolumeRequest,
+    plan: impl Fn(&State) -> Result<Planned, Refusal> + Send + Sync,
+) -> Result<RestoreStatus, Status> {
+    let name = filled_volume(request);
+    let build = |state: &State, now| {
+        let Planned { mut ops, notes } = plan(state)?;
+        let mut observed = observe(state);
+        for op in &ops {
+            if let Op::PutVolume(volume) = op {
+                observed
+                    .volumes
+                    .insert(volume.name.clone(), (**volume).clone());
+            }
+        }
+        let restore = observed
+            .volumes
+            .get(name)
+            .and_then(|volume| volume.restoring());
+        let restore = restore.ok_or_else(|| not_restored(name))?;
+        let answer = RestoreStatus {
+            notes: notes.wire_text(),
+            notes_marks: notes.wire_marks(),
+            ..status_of(control, state, &observed, restore)
+        };
+        if request.dry_run {
+            control.admit_change(state, &mut ops, now)?;
+            ops.clear();
+        }
+        Ok(Change { ops, answer })
+    };
+    control.change(build).await
 }
 
 /// Returns true if a request asks for nothing other than this restore.
@@ -161,11 +186,24 @@ fn last_restore<'s>(state: &'s State, name: &str) -> Result<&'s VolumeRestore, R
         .volumes()
         .get(name)
         .and_then(|it| it.last_restore.as_ref());
-    last.ok_or_else(|| Refusal::not_found(format!("{} is not being restored", data_title(name))))
+    last.ok_or_else(|| not_restored(name))
+}
+
+fn not_restored(name: &str) -> Refusal {
+    Refusal::not_found(format!("{} is not being restored", data_title(name)))
 }
 
 fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus, Refusal> {
-    let (last, observed) = (last_restore(state, name)?, observe(state));
+    let last = last_restore(state, name)?;
+    Ok(status_of(control, state, &observe(state), last))
+}
+
+fn status_of(
+    control: &Control,
+    state: &State,
+    observed: &Observed<'_>,
+    last: &VolumeRestore,
+) -> RestoreStatus {
     let all: Vec<_> = restores::volumes_of(observed.volumes.values(), last.id).collect();
     let services = all
         .iter()
@@ -180,7 +218,7 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
         .find_map(|(volume, _)| restore_wait(state, volume));
     let node = state.nodes().get(&last.to);
     let notes = Vec::from_iter(kept.map(|(_, it)| it.message.clone()));
-    Ok(RestoreStatus {
+    RestoreStatus {
         state: Some(last.into()),
         volumes: all.iter().map(|(it, _)| it.name.clone()).collect(),
         node: node.map_or_else(|| last.to.to_string(), |node| lookup::name(node)),
@@ -189,7 +227,7 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
         trouble: wait.map_or(trouble, |wait| wait.to_string()),
         notes: notes.wire_text(),
         notes_marks: notes.wire_marks(),
-    })
+    }
 }
 
 pub async fn cancel(control: &Control, mut place: VolumePlace) -> Result<RestoreStatus, Status> {

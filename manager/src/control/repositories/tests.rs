@@ -184,6 +184,33 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
 }
 
 #[test]
+fn a_restore_does_not_take_data_to_a_node_where_its_service_cannot_run() {
+    let mut state = cluster(&[2]);
+    let mut pinned = file(None);
+    let service = pinned.services.get_mut("s_db").unwrap();
+    service.spec.template.placement.constraints = vec!["node.hostname==node2".parse().unwrap()];
+    let (mut ops, _) = deploy::plan(&state, &pinned, &Default::default(), NOW, || 2).unwrap();
+    ops.push(Op::SetNodeStatus {
+        id: NodeId(2),
+        status: NodeStatus {
+            state: NodeState::Down,
+            ..NodeStatus::default()
+        },
+        description: None,
+        addr: None,
+    });
+    apply(&mut state, ops);
+    let snapshots = [snapshot("aa", 1, "")];
+    let refusal = restore(&state, &snapshots, |_| {}).unwrap_err().text;
+    assert!(
+        refusal.contains("service s_db can't run on node"),
+        "{refusal}"
+    );
+    let forced = restore(&state, &snapshots, |request| request.node = "node3".into());
+    assert_eq!(forced.unwrap()[0], "data aa 2>3");
+}
+
+#[test]
 fn a_job_and_a_chain_of_services_take_no_volume_along() {
     let mut state = cluster(&[2]);
     let services = [

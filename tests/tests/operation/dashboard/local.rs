@@ -103,9 +103,9 @@ fn a_pasted_file_is_deployed_after_its_plan(
     command: [sh, -c, 'echo \"$$TEXT\"; echo second line; sleep 100000']
     environment: {{TEXT: '{MARKUP}'}}
     stop_signal: SIGKILL
-    volumes: ['data:/data']
+    volumes: ['data:/data', 'more:/more']
     deploy: {{labels: {{note: '{MARKUP}'}}, placement: {{constraints: [node.role==manager]}}}}
-volumes: {{data: }}"
+volumes: {{data: , more: }}"
     );
     browser.fill("[name=file]", &file)?;
     browser.click("#deploy", "Show the plan")?;
@@ -163,6 +163,13 @@ fn updates_keep_what_the_user_does(manager: Shell<'_>, browser: &mut Browser) ->
     manager.prints("c service ls", "3/3")
 }
 
+/// Checks that the dialog has each line that a command has printed.
+fn shows_plan(browser: &mut Browser, printed: &str) -> Result<()> {
+    ensure!(!printed.is_empty());
+    let mut lines = printed.lines();
+    lines.try_for_each(|line| browser.shows("dialog #plan", line.trim()))
+}
+
 fn a_stack_is_rolled_back_to_a_named_release(
     manager: Shell<'_>,
     browser: &mut Browser,
@@ -177,6 +184,12 @@ fn a_stack_is_rolled_back_to_a_named_release(
     browser.shows("#release-2", MARKUP)?;
     browser.click("#heading", "Roll back to release 1")?;
     browser.shows("dialog .command", "clusterctl stack rollback --to 1 r")?;
+    shows_plan(
+        browser,
+        &manager.ok("c stack rollback --plan --to 1 r 2>/dev/null | grep -v '^=\\|deployed'")?,
+    )?;
+    browser.shows("dialog #plan", "+ environment.V: 1")?;
+    fits_a_phone(browser)?;
     browser.click("dialog", "Roll back")?;
     browser.shows("#release-3", "rollback to 1")?;
     browser.shows("#service-r_app", "release 3")?;
@@ -212,6 +225,30 @@ fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Resu
     browser.open("stack?name=s")?;
     browser.shows("#stack-totals", "in spare")?;
     browser.shows("#stack-totals", "Memory of all tasks")
+}
+
+fn a_restore_shows_its_plan_first(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
+    browser.open("volume?name=s_data")?;
+    browser.click("#snapshots", "Restore")?;
+    // The age of the snapshot changes.
+    let printed = manager.ok("c volume restore --plan s_data | sed 's/ (.*//; /^Nothing was/d'")?;
+    contains(
+        &printed,
+        &[
+            "on node node1 from snapshot",
+            "s_talker stops",
+            "volume s_more goes back",
+        ],
+    )?;
+    shows_plan(browser, &printed)?;
+    ensure!(
+        !manager
+            .ok("c events --filter type=volume")?
+            .contains("restore"),
+        "the plan has restored"
+    );
+    browser.click("dialog", "Restore")?;
+    browser.shows("#restore", "Restored as of")
 }
 
 /// Checks at a phone's width that the page doesn't scroll sideways, and that each cell's label ends before its value.
@@ -286,6 +323,7 @@ fn the_link_opens_a_live_dashboard_once() {
         a_stack_is_rolled_back_to_a_named_release(manager, &mut browser)?;
         a_failing_release_shows_its_reason_and_output(manager, &mut browser)?;
         a_backup_outlives_its_page(manager, &mut browser)?;
+        a_restore_shows_its_plan_first(manager, &mut browser)?;
         charts_show_requests_and_the_node_its_disk(manager, &mut browser)?;
         tasks_move_on_the_screen(lab, &mut browser)?;
         ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);
@@ -366,6 +404,9 @@ fn the_page_of_a_volume_restores_a_second() {
         browser.shows("#window", "now")?;
         browser.click("#window", "Restore")?;
         browser.fill("dialog input[name=value]", &time)?;
+        browser.until(&format!(
+            "text('dialog .command').includes('{time}') && $('dialog #plan')"
+        ))?;
         browser.click("dialog", "Restore")?;
         browser.shows("#restore", &format!("Restored as of {time}"))?;
         db.has_rows("1")

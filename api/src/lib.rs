@@ -21,6 +21,7 @@
 
 pub mod backup;
 
+pub mod consent;
 pub mod content_template;
 pub mod convert;
 pub mod findings;

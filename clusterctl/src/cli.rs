@@ -53,6 +53,10 @@ pub struct Cli {
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub stale: bool,
 
+    /// Consent to an effect that loses data or admits more clients, by the id in its refusal; may be repeated
+    #[arg(long, global = true, help_heading = GLOBAL, value_name = "EFFECT")]
+    pub accept: Vec<String>,
+
     /// Print every object and remark, also on a terminal
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub verbose: bool,

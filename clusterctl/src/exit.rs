@@ -6,6 +6,7 @@
 use crate::screen;
 use api::findings::{cure_lines, sentence};
 use api::model::{Cure, Message};
+use api::proto::ConsentQuestion;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -37,6 +38,10 @@ pub struct WithCode(pub u8);
 pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
         return ExitCode::SUCCESS;
+    }
+    if let Some(question) = consent_question(error) {
+        crate::consent::report(&question);
+        return ExitCode::FAILURE;
     }
     let mut text = message(error);
     if is_result_unknown(error) {
@@ -78,6 +83,12 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
             .downcast_ref::<WithCode>()
             .map_or(ExitCode::FAILURE, |code| code.0.into())
     }
+}
+
+/// Returns the effects for which a call has lacked consent.
+pub fn consent_question(error: &anyhow::Error) -> Option<ConsentQuestion> {
+    let status = error.chain().find_map(|cause| cause.downcast_ref())?;
+    api::consent::question(status)
 }
 
 /// Formats an error and all its causes as one line, without repeated parts.

@@ -3,6 +3,7 @@
 mod cli;
 mod client;
 mod commands;
+mod consent;
 mod contexts;
 mod credentials;
 mod engine;
@@ -24,6 +25,7 @@ mod time;
 fn main() -> std::process::ExitCode {
     let cli = help::parse();
     screen::set_up(&cli);
+    consent::accept(cli.accept.clone());
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

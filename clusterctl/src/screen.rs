@@ -90,6 +90,13 @@ pub fn set_up(cli: &crate::cli::Cli) {
     });
 }
 
+/// Returns true if the command names its cluster with an option.
+pub fn names_cluster() -> bool {
+    INVOCATION
+        .get()
+        .is_some_and(|invocation| !invocation.cluster.is_empty())
+}
+
 /// Returns true with `--verbose`.
 pub fn is_verbose() -> bool {
     INVOCATION.get().is_some_and(|it| it.is_verbose)

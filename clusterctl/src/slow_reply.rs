@@ -1,6 +1,6 @@
 //! Prints a notice once when clusterd takes long to reply, and the remarks that its replies carry.
 
-use crate::screen;
+use crate::{consent, screen};
 use http::{Request, Response};
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -15,7 +15,7 @@ use tower::Service;
 /// Time that a call may take before the notice appears.
 const NOTICE_AFTER: Duration = Duration::from_millis(1500);
 
-/// A channel that prints the remarks of each reply on stderr, and a notice during the process's first slow call.
+/// A channel that sends the accepted effects with each call. It prints the remarks of each reply on stderr, and a notice during the process's first slow call.
 #[derive(Clone)]
 pub struct NoticeChannel {
     pub channel: Channel,
@@ -32,7 +32,10 @@ impl Service<Request<Body>> for NoticeChannel {
         Service::<Request<Body>>::poll_ready(&mut self.channel, cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let mut accepted = MetadataMap::new();
+        api::consent::accept(&mut accepted, &consent::accepted());
+        request.headers_mut().extend(accepted.into_headers());
         let is_patient = self.is_patient;
         let call = notify_after(NOTICE_AFTER, self.channel.call(request), move || {
             static PRINTED: AtomicBool = AtomicBool::new(false);

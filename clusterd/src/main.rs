@@ -30,6 +30,7 @@ mod membership;
 mod metrics;
 mod node;
 mod node_service;
+mod other_writers;
 mod paths;
 mod registries;
 mod run;

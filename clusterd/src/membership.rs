@@ -178,6 +178,7 @@ impl Membership {
                 addr: shared_identity.load().who.addr,
                 moves: local.moves.clone(),
                 docker: local.docker.clone(),
+                docker_socket: local.paths.docker_socket(),
                 state_dir: local.paths.state.clone(),
                 path_tester: agent.path_tester(),
             }),

@@ -1,13 +1,14 @@
 //! Calls from managers to this node outside of its session: their addresses, a change of this node's address,
-//! connections to its Docker API, and the checks of `clusterctl doctor`.
+//! connections to its Docker API, the containers that write to a folder, and the checks of `clusterctl doctor`.
 
 use crate::checks::{self, Ports};
-use crate::{address, tunnel};
+use crate::{address, other_writers, tunnel};
 use agent::{KnownManagers, PathTester};
 use api::Streaming;
 use api::proto::{
-    ExamineRequest, MachineFacts, NoteManagersReply, NoteManagersRequest, ProbeReport,
-    ProbeRequest, SetAddressReply, SetAddressRequest, TunnelData, machine_server,
+    ExamineRequest, FindWritersReply, FindWritersRequest, MachineFacts, NoteManagersReply,
+    NoteManagersRequest, ProbeReport, ProbeRequest, SetAddressReply, SetAddressRequest, TunnelData,
+    machine_server,
 };
 use futures_util::stream::BoxStream;
 use std::net::Ipv4Addr;
@@ -29,6 +30,7 @@ pub struct NodeService {
     /// Receives the new address.
     pub moves: mpsc::Sender<Ipv4Addr>,
     pub docker: Arc<docker_api::Parts>,
+    pub docker_socket: PathBuf,
     pub state_dir: PathBuf,
     pub path_tester: PathTester,
 }
@@ -50,6 +52,15 @@ impl machine_server::Machine for NodeService {
         request: Request<ProbeRequest>,
     ) -> Result<Response<Self::ProbeStream>, Status> {
         self.path_tester.probe(request.get_ref()).map(Response::new)
+    }
+
+    async fn find_writers(
+        &self,
+        request: Request<FindWritersRequest>,
+    ) -> Result<Response<FindWritersReply>, Status> {
+        let sources = request.into_inner().sources;
+        let writers = other_writers::find(&self.docker.engine, &self.docker_socket, sources).await;
+        Ok(Response::new(FindWritersReply { writers }))
     }
 
     async fn tunnel(

@@ -147,6 +147,13 @@ impl Machine for Ear {
         Err(Status::unimplemented("this test sends no probe"))
     }
 
+    async fn find_writers(
+        &self,
+        _: Request<api::proto::FindWritersRequest>,
+    ) -> Result<Response<api::proto::FindWritersReply>, Status> {
+        Err(Status::unimplemented("this test has no containers"))
+    }
+
     async fn tunnel(
         &self,
         _: tonic::Request<api::Streaming<api::proto::TunnelData>>,

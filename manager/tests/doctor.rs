@@ -30,6 +30,13 @@ impl Machine for Recorder {
         Err(Status::internal("this test sends no probe"))
     }
 
+    async fn find_writers(
+        &self,
+        _: Request<api::proto::FindWritersRequest>,
+    ) -> Result<Response<api::proto::FindWritersReply>, Status> {
+        Err(Status::unimplemented("this test has no containers"))
+    }
+
     async fn tunnel(&self, _: Request<Streaming<TunnelData>>) -> Reply<Self::TunnelStream> {
         Err(Status::unimplemented("this test opens no tunnel"))
     }

@@ -8,10 +8,31 @@ use api::state::State;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use std::collections::BTreeMap;
 
-/// Maximum number of effects of one change. A range can open thousands of ports.
-const EFFECTS_MAX: usize = 20;
 /// Milliseconds for which an opened port or route is a finding: a week.
 pub const SHOWN_MS: u64 = 7 * 24 * 3_600_000;
+
+/// A route, or a range of published ports, that admits more clients after a change.
+#[derive(Debug)]
+pub struct Opening {
+    /// The effect. For a range, `data` names its first port.
+    pub change: DataChange,
+    /// The URL, or a text such as `80/tcp` or `5000-5010/udp`.
+    pub object: String,
+    /// True for ports that the service publishes.
+    pub is_published: bool,
+    /// The new configuration names the clients that it admits, so no limit has just vanished.
+    pub is_stated: bool,
+}
+
+/// An [`Opening`] before neighbouring ports are joined.
+struct Widened<'l, 'a> {
+    /// Name of the port or the route whose clients are affected.
+    name: &'l str,
+    now: &'l Listener<'a>,
+    was: &'l Listener<'a>,
+    spec: &'a ServiceSpec,
+    loss: String,
+}
 
 /// A published port or a route.
 #[derive(PartialEq)]
@@ -19,6 +40,8 @@ struct Listener<'a> {
     /// A text such as `port 80/tcp`, or the URL.
     name: String,
     route: Option<&'a Route>,
+    /// Number of a published port.
+    published: Option<u16>,
     service: ServiceId,
     /// Port in the container; 0 for a redirect.
     target: (Protocol, u16),
@@ -29,6 +52,7 @@ fn listeners(service: ServiceId, spec: &ServiceSpec) -> impl Iterator<Item = Lis
     let ports = spec.published().map(move |(port, allow)| Listener {
         name: format!("port {}/{}", port.published, port.protocol.as_str()),
         route: None,
+        published: Some(port.published),
         service,
         target: (port.protocol, port.target),
         limits: ClientLimits {
@@ -40,6 +64,7 @@ fn listeners(service: ServiceId, spec: &ServiceSpec) -> impl Iterator<Item = Lis
     ports.chain(spec.routes.iter().map(move |route| Listener {
         name: route.url(),
         route: Some(route),
+        published: None,
         service,
         target: (Protocol::Tcp, route.port),
         limits: ClientLimits {
@@ -109,7 +134,7 @@ pub fn opened(
     state: &State,
     next: &BTreeMap<ServiceId, Option<&ServiceSpec>>,
     at: Timestamp,
-) -> Vec<DataChange> {
+) -> Vec<Opening> {
     let (mut old, mut new) = (Vec::new(), Vec::new());
     for (&id, spec) in next {
         let service = state.services().get(&id);
@@ -151,6 +176,7 @@ pub fn opened(
     old.extend(further.iter().map(|(route, service, limits)| Listener {
         name: route.url(),
         route: Some(route),
+        published: None,
         service: *service,
         target: (Protocol::Tcp, route.port),
         limits: limits.clone(),
@@ -182,23 +208,85 @@ pub fn opened(
         let of_target = || to_target.clone().all(is_wider).then(|| to_target.next())?;
         let was = at_address.filter(|was| is_wider(was)).or_else(of_target)?;
         let loss = now.widens(&was.limits)?;
-        let origin = (was.name != *name).then(|| format!(", compared with {}", was.name));
-        Some(DataChange {
-            kind: DataChangeKind::Opened,
-            data: name.clone(),
-            service: now.service,
-            service_name: spec.name.clone(),
-            stack: spec.stack.clone(),
-            path: String::new(),
-            text: format!(
-                "service {} admits more clients: {name} {loss}{}",
-                spec.name,
-                origin.unwrap_or_default()
-            ),
-            limits: Some(was.limits.clone()),
+        Some(Widened {
+            name,
+            now,
+            was,
+            spec,
+            loss,
         })
     });
-    effects.take(EFFECTS_MAX).collect()
+    let effects: Vec<Widened<'_, '_>> = effects.collect();
+    let ranges = effects.chunk_by(Widened::is_followed_by);
+    ranges.map(opening).collect()
+}
+
+impl Widened<'_, '_> {
+    /// Returns true if another effect is the same one for the next port of a range.
+    fn is_followed_by(&self, next: &Self) -> bool {
+        let Some((port, next_port)) = self.now.published.zip(next.now.published) else {
+            return false;
+        };
+        port.checked_add(1) == Some(next_port)
+            && self.now.service == next.now.service
+            && self.now.target.0 == next.now.target.0
+            && self.now.limits == next.now.limits
+            && self.was.limits == next.was.limits
+    }
+
+    fn is_stated(&self) -> bool {
+        let old = &self.was.limits;
+        let new = &self.now.limits;
+        if self.now.name != self.name || is_on_host(self.spec) {
+            return false;
+        }
+        let loses_login =
+            (old.basic_auth && !new.basic_auth) || (old.forward_auth && !new.forward_auth);
+        if self.now.route.is_some() {
+            return !new.allow.is_empty() && !loses_login;
+        }
+        let has_other_address = !new.host_ip.is_empty() && old.allow.is_empty() && !loses_login;
+        !new.allow.is_empty() || has_other_address
+    }
+}
+
+/// Joins the effects on a range of ports, or describes a single one.
+fn opening(range: &[Widened<'_, '_>]) -> Opening {
+    let first = &range[0];
+    let last = &range[range.len() - 1];
+    let protocol = first.now.target.0.as_str();
+    let object = match first.now.published.zip(last.now.published) {
+        Some((from, to)) if from < to => format!("{from}-{to}/{protocol}"),
+        Some((port, _)) => format!("{port}/{protocol}"),
+        None => first.name.to_owned(),
+    };
+    let subject = if range.len() > 1 {
+        &format!("the range {object}")
+    } else {
+        first.name
+    };
+    let mut text = format!(
+        "service {} admits more clients: {subject} {}",
+        first.spec.name, first.loss
+    );
+    if first.was.name != first.name {
+        text += &format!(", compared with {}", first.was.name);
+    }
+    Opening {
+        change: DataChange {
+            kind: DataChangeKind::Opened,
+            data: first.name.to_owned(),
+            service: first.now.service,
+            service_name: first.spec.name.clone(),
+            stack: first.spec.stack.clone(),
+            path: String::new(),
+            text,
+            limits: Some(first.was.limits.clone()),
+        },
+        object,
+        is_published: first.now.published.is_some() && !is_on_host(first.spec),
+        is_stated: first.is_stated(),
+    }
 }
 
 fn is_on_host(spec: &ServiceSpec) -> bool {

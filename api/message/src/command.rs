@@ -49,6 +49,15 @@ impl Command {
             .strip_prefix(' ')
     }
 
+    /// Returns the command with consent to the effects that have these ids.
+    #[must_use]
+    pub fn accepting(mut self, ids: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        for id in ids {
+            self.line += &format!(" --accept {}", shell_word(id.as_ref()));
+        }
+        self
+    }
+
     /// Returns the command as root runs it.
     #[must_use]
     pub fn sudo(mut self) -> Self {

@@ -1,8 +1,9 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
 use super::{
-    AutomaticRollback, CopyId, FailedImage, FailureCause, Message, Network, Payload, ReleaseGate,
-    ReleaseWatch, Route, ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp,
+    AutomaticRollback, CopyId, DeployInputs, FailedImage, FailureCause, Message, Network, Payload,
+    ReleaseConsent, ReleaseGate, ReleaseWatch, Route, ServiceId, ServiceSpec, Stack, TaskTemplate,
+    Timestamp,
 };
 use crate::proto;
 use crate::wire::Proto;
@@ -85,6 +86,10 @@ pub struct Release {
     pub gate: Option<ReleaseGate>,
     /// Images that earlier releases have failed with. Each release passes them on, so they outlast those records.
     pub failed_images: Vec<FailedImage>,
+    /// Absent if nobody was asked, as for the cluster's own rollbacks. This and `inputs` need [`LEVEL_0_8`](super::LEVEL_0_8).
+    pub consent: Option<ReleaseConsent>,
+    /// Files of the stack's last deploy from a folder. Each release passes them on.
+    pub inputs: Option<DeployInputs>,
 }
 
 /// Everything that a rollback needs to bring a removed stack back. Needs [`LEVEL_0_5`](super::LEVEL_0_5).

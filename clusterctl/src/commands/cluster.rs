@@ -4,6 +4,7 @@ pub mod encryption;
 mod routes;
 
 use crate::client::Client;
+use crate::consent;
 use crate::output::{self, Format, FormatArg};
 use crate::screen::remark;
 use anyhow::{Context, Result, bail};
@@ -217,7 +218,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 }
                 _ => false,
             };
-            let reply = client.control().update_cluster(request).await?.into_inner();
+            let reply =
+                consent::ask(async || client.control().update_cluster(request.clone()).await)
+                    .await?
+                    .into_inner();
             output::line("Cluster updated.")?;
             reply.remarks().iter().for_each(remark);
             match reply.unlock_key.as_str() {

@@ -7,7 +7,6 @@ mod checkout;
 pub mod files;
 pub mod notices;
 mod only;
-mod other_project;
 mod outcome;
 mod overrides;
 pub mod path_notes;
@@ -19,6 +18,7 @@ pub mod report;
 use super::build;
 use super::wait::{self, Goal, Wait};
 use crate::client::Client;
+use crate::consent;
 use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::screen;
@@ -38,6 +38,8 @@ use report::Report;
 #[command(after_help = "\
 Services that are not in the files are removed from the stack. Those of inactive profiles stay as they are.
 Deploying unchanged files changes nothing, unless an image is newer.
+A deploy that would take data or its protection away, or admit more clients, asks first. In a script it is refused, and names the \
+--accept option for each effect.
 
 Examples:
   clusterctl deploy -c flask-redis.yml shop
@@ -48,6 +50,7 @@ Examples:
   clusterctl deploy --pull -c flask-redis.yml shop
   clusterctl deploy --no-cache --build-arg VERSION=3.13
   clusterctl deploy --only worker
+  clusterctl deploy --accept no-backup:shop_data
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
 pub struct Args {
@@ -163,7 +166,7 @@ async fn deploy(
         name,
         own_name,
         folder,
-        is_name_guessed,
+        inputs,
         read,
         mut builds,
         files,
@@ -216,9 +219,6 @@ async fn deploy(
         Some(_) => String::new(),
         None => folder.display().to_string(),
     };
-    if is_name_guessed {
-        other_project::check(client, &spec, &folder, args.plan).await?;
-    }
     for warning in &warnings {
         if let Some(checkout) = checkout {
             checkout.refuse(warning)?;
@@ -257,6 +257,8 @@ async fn deploy(
             level: api::model::LEVEL,
             pull,
             built,
+            folder,
+            inputs: Some((&inputs).into()),
             show_values: args.show_values,
             ..DeployStackRequest::default()
         };
@@ -267,7 +269,7 @@ async fn deploy(
         for note in project.notes.iter().chain(&planned.remarks()) {
             screen::note(note);
         }
-        plan::show_for_stack(&name, &planned.changes, args.format.unwrap_or_default())?;
+        plan::show_for_stack(&name, &planned, args.format.unwrap_or_default())?;
         if !builds.is_empty() {
             screen::remark(
                 "The plan builds no image. If you have edited the code, the deploy also updates the services with build:.",
@@ -296,13 +298,16 @@ async fn deploy(
         pull,
         message: args.message.unwrap_or_default(),
         folder,
+        inputs: Some((&inputs).into()),
         notices: notices.digests(&project.notes),
         source_run: checkout.map_or(0, Checkout::run),
         source_inputs: checkout.map(Checkout::inputs).unwrap_or_default(),
         ..DeployStackRequest::default()
     };
     let report = Report::begin(client, &name).await;
-    let done = client.control().deploy_stack(request).await?.into_inner();
+    let done = consent::ask(async || client.control().deploy_stack(request.clone()).await)
+        .await?
+        .into_inner();
     if let Some(checkout) = checkout {
         checkout.accept(&done);
     }

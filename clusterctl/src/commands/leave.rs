@@ -1,15 +1,16 @@
 //! `clusterctl leave`
 
 use crate::client::Client;
+use crate::commands::node::drain;
 use crate::output;
 use crate::progress::Progress;
 use crate::slow_reply::notify_after;
 use anyhow::{Result, bail};
-use api::proto::{
-    GetInfoRequest, LeaveRequest, ListRepositoriesRequest, ListVolumesRequest, RepositoryRow,
-};
+use api::consent::question;
+use api::proto::{GetInfoRequest, LeaveRequest, ListVolumesRequest, PlanDrainRequest};
 use api::warning;
 use std::time::Duration;
+use tonic::Code;
 
 /// Time after which the progress message appears: a refusal comes faster.
 const PROGRESS_AFTER: Duration = Duration::from_millis(300);
@@ -33,10 +34,11 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let (volumes, repositories) = tokio::join!(
-        tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)),
-        tokio::time::timeout(VOLUMES_BOUND, own_repositories(client))
-    );
+    let volumes = tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)).await;
+    // Only a manager can name the effects, and this command also has to work without one.
+    if volumes.is_ok() {
+        get_consent(client).await?;
+    }
     let mut progress = Progress::start();
     let request = LeaveRequest { force: args.force };
     let mut daemon = client.daemon();
@@ -56,12 +58,6 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     {
         progress.print(warning!(
             "services use the volumes {}, which stay on this machine", output::join(volumes);
-            "see {command} on a manager" => status()
-        ));
-    }
-    for row in repositories.into_iter().flatten().flatten() {
-        progress.print(warning!(
-            "repository {} with all its snapshots stays in {} on this machine", row.name, row.location;
             "see {command} on a manager" => status()
         ));
     }
@@ -94,14 +90,21 @@ async fn used_volumes(client: &Client) -> Result<Vec<String>> {
     Ok(used.filter_map(|row| Some(row.volume?.name)).collect())
 }
 
-/// Returns the repositories that are folders of this node.
-async fn own_repositories(client: &Client) -> Result<Vec<RepositoryRow>> {
+/// Gets the consent for what the cluster loses with this node.
+async fn get_consent(client: &Client) -> Result<()> {
     let own = client.daemon().get_info(GetInfoRequest {}).await?;
-    let all = client
-        .control()
-        .list_repositories(ListRepositoriesRequest {})
-        .await?;
-    let mut rows = all.into_inner().repositories;
-    rows.retain(|row| row.node == own.get_ref().hostname);
-    Ok(rows)
+    let Ok(node) = api::convert::node_id(&own.get_ref().node_id) else {
+        return Ok(());
+    };
+    let steps = PlanDrainRequest {
+        node: node.to_string(),
+        with_removal: true,
+        ..PlanDrainRequest::default()
+    };
+    match drain::get_consent(client, &steps, |_| false).await {
+        Err(status) if status.code() == Code::Cancelled || question(&status).is_some() => {
+            Err(status.into())
+        }
+        _ => Ok(()),
+    }
 }

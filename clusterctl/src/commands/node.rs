@@ -1,12 +1,13 @@
 //! `clusterctl node`
 
 mod address;
-mod drain;
+pub mod drain;
 
 use super::filter::Filters;
 use super::rows::{NodeRow, convert_rows};
 use super::{Errors, role, tasks};
 use crate::client::Client;
+use crate::consent;
 use crate::output::{self, Format, FormatArg, JsonArg, short_id};
 use crate::time::clock_offset;
 use crate::{names, screen};
@@ -208,7 +209,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     node: node.clone(),
                     force,
                 };
-                let removed = client.control().remove_node(request).await;
+                let removed =
+                    consent::ask(async || client.control().remove_node(request.clone()).await)
+                        .await;
                 for note in removed.iter().flat_map(|reply| reply.get_ref().remarks()) {
                     screen::remark(note.into_warning());
                 }
@@ -417,6 +420,6 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
         name: None,
         witness: update.witness,
     };
-    client.control().update_node(request).await?;
+    consent::ask(async || client.control().update_node(request.clone()).await).await?;
     output::line(update.node)
 }

@@ -14,6 +14,7 @@ pub use change::{restart_and_wait, restart_if_running};
 use super::rows::{ServiceRow, convert_rows};
 use super::{Errors, logs, tasks, wait};
 use crate::client::Client;
+use crate::consent;
 use crate::output::{self, Format, FormatArg, JsonArg, short_id};
 use anyhow::{Context, Result};
 use api::proto::{
@@ -173,12 +174,11 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
             )
             .await?;
             for (service, replicas) in services {
-                client
-                    .control()
-                    .scale_service(ScaleServiceRequest {
-                        service: service.clone(),
-                        replicas,
-                    })
+                let request = ScaleServiceRequest {
+                    service: service.clone(),
+                    replicas,
+                };
+                consent::ask(async || client.control().scale_service(request.clone()).await)
                     .await?;
                 output::line(format!("{service} scaled to {replicas}"))?;
             }
@@ -196,7 +196,9 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                 let request = RemoveServiceRequest {
                     service: service.clone(),
                 };
-                match client.control().remove_service(request).await {
+                match consent::ask(async || client.control().remove_service(request.clone()).await)
+                    .await
+                {
                     Ok(reply) => {
                         tasks.extend(reply.into_inner().tasks);
                         removed.push(service);

@@ -13,6 +13,7 @@ use super::folder::StackArg;
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
 use crate::client::Client;
+use crate::consent;
 use crate::output::{self, FormatArg};
 use crate::screen;
 use anyhow::{Result, bail};
@@ -153,7 +154,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     stack: stack.clone(),
                     is_unused_copy: false,
                 };
-                match client.control().remove_stack(request).await {
+                match consent::ask(async || client.control().remove_stack(request.clone()).await)
+                    .await
+                {
                     Ok(reply) => {
                         let reply = reply.into_inner();
                         let names = reply.removed.iter().map(String::as_str);

@@ -214,6 +214,7 @@ pub fn single(
 pub fn dry_run(
     state: &State,
     spec: &StackSpec,
+    author: &Author,
     show_values: bool,
     measured: &Measurement,
     at: Timestamp,
@@ -222,13 +223,7 @@ pub fn dry_run(
     let mut plan = build(state, spec, at, &mut new_id)?;
     plan.start_deployed(spec);
     plan.choose_order(state, spec, measured);
-    plan.record(
-        state,
-        &spec.name,
-        &Author::default(),
-        Vec::new(),
-        &mut new_id,
-    )?;
+    plan.record(state, &spec.name, author, Vec::new(), &mut new_id)?;
     plan.remark_on_starts();
     size_limit::check(state, &plan.ops)?;
     plan.reply

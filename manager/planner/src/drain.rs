@@ -1,7 +1,7 @@
 //! Predicts the effects of draining a node.
 
 use crate::volumes::moves::left_behind;
-use api::model::{Availability, CopyState, Message, Node, is_folder};
+use api::model::{Availability, CopyState, Message, Node, NodeState, is_folder};
 use api::proto::DrainPlan;
 use api::state::{Op, State};
 use api::wire::Marked;
@@ -42,8 +42,15 @@ pub fn plan(state: &State, node: &Node) -> DrainPlan {
         .tasks_of_node(node.id)
         .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
     let staying = staying.map(|task| Message::from(left_behind(task)));
-    for line in staying.chain(crate::volumes::notes::repositories_on(state, node.id)) {
+    for line in staying {
         plan.immovable.push(line.to_string());
+        stops.push(line);
+    }
+    for line in crate::volumes::notes::repositories_on(state, node.id) {
+        // While the node is up, its removal needs consent for each repository.
+        if node.status.state == NodeState::Down {
+            plan.immovable.push(line.to_string());
+        }
         stops.push(line);
     }
     plan.stops = stops.wire_text();

@@ -2,7 +2,7 @@
 //! clients that reach them. Pure.
 //!
 //! It makes a change harmless where it can: services that fail over become exclusive, and a policy stays with its volume.
-//! Other effects are returned for the user, and recorded, so that each is a finding while it lasts.
+//! Other effects are returned, and most of them need [consent](crate::consent). Without that, they are findings while they last.
 
 mod reach;
 
@@ -15,6 +15,7 @@ use api::model::{
 use api::state::{Op, State, Transaction};
 use api::{message, warning};
 use reach::Reach;
+use scheduler::exposure::Opening;
 use scheduler::volumes::protection::{
     Side, anticipate, as_next, as_running, difference, protection,
 };
@@ -26,6 +27,8 @@ use std::collections::BTreeSet;
 pub struct Verdict {
     /// Data that services no longer get, and protection that ends.
     pub changes: Vec<DataChange>,
+    /// Ports and routes that admit more clients.
+    pub openings: Vec<Opening>,
     /// Services that have become exclusive although their own stack has no `x-standby`.
     pub exclusive: Vec<Service>,
     /// The change is a deploy or a rollback.
@@ -42,8 +45,7 @@ pub struct Verdict {
 
 impl Verdict {
     /// Returns true for an effect that is neither harmless nor exactly what the user has asked for.
-    #[must_use]
-    pub fn is_surprising(&self, change: &DataChange) -> bool {
+    fn is_surprising(&self, change: &DataChange) -> bool {
         match change.kind {
             Kind::SetAside => false,
             Kind::Unmounted => self.is_release,
@@ -54,71 +56,85 @@ impl Verdict {
         }
     }
 
-    /// Returns true for an effect that needs a user's consent. Data that no service mounts any more is safe, unless an empty
-    /// volume may have taken its place.
+    /// Returns true for an effect that needs consent. Data that no service mounts any more is safe, unless an empty volume may
+    /// have taken its place. Anonymous volumes are only deleted by a command that removes their service.
     #[must_use]
-    pub fn stops_commit(&self, change: &DataChange) -> bool {
-        self.is_surprising(change) && (change.kind != Kind::Unmounted || self.has_new_data)
+    pub fn needs_consent(&self, change: &DataChange) -> bool {
+        self.is_surprising(change)
+            && change.kind != Kind::Deleted
+            && (change.kind != Kind::Unmounted || self.has_new_data)
     }
 
-    /// Returns the effects that stop a commit of a stack, without the names of other stacks.
-    #[must_use]
-    pub fn effects_needing_consent(&self, stack: &str) -> Vec<&str> {
-        const FOREIGN: &str = "it affects a service of another stack";
-        let mut effects = Vec::new();
-        for change in self
-            .changes
-            .iter()
-            .filter(|change| self.stops_commit(change))
-        {
-            let is_own = change.stack.as_deref() == Some(stack);
-            effects.push(if is_own {
-                change.text.as_str()
+    /// Returns the lines about the effects that need no consent, for a user who `sees` some stacks. The warnings come first.
+    pub fn remarks(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<Message> {
+        let mut lines = Vec::new();
+        for change in &self.changes {
+            if self.needs_consent(change) || !sees(change.stack.as_deref()) {
+                continue;
+            }
+            lines.push(if change.kind == Kind::Deleted && self.has_bin {
+                warning!(
+                    "{}, and stay in the bin for two days", change.text;
+                    "to bring them back, see {command}" => volume_ls_bin()
+                )
+            } else if self.is_surprising(change) {
+                warning!("{}", change.text)
             } else {
-                FOREIGN
+                change.text.as_str().into()
             });
         }
-        let others = self
-            .exclusive
-            .iter()
-            .filter(|service| service.spec.stack.as_deref() != Some(stack));
-        effects.extend(others.map(|_| FOREIGN));
-        effects
-    }
-
-    /// Returns the lines for a user who `sees` some stacks, the warnings first.
-    pub fn lines(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<Message> {
-        let mut changes =
-            Vec::from_iter(self.changes.iter().filter(|it| sees(it.stack.as_deref())));
-        changes.sort_by_key(|it| !self.is_surprising(it));
-        let changes = changes.into_iter().map(|it| match self.is_surprising(it) {
-            true if it.kind == Kind::Deleted && self.has_bin => warning!("{}, and stay in the bin for two days", it.text; "to bring them back, see {command}" => volume_ls_bin()),
-            true if it.kind == Kind::LessRetention => warning!("{}", it.text; "to undo this, deploy the former x-backup before its schedule is due or the repository is full. A rollback doesn't restore it"),
-            true => warning!("{}", it.text),
-            false => it.text.as_str().into(),
-        });
-        let exclusive = self.exclusive.iter().filter(|it| sees(it.spec.stack.as_deref())).map(|it| {
-            message!(
-                "service {} fails over with a volume that has x-standby, so it becomes exclusive: it stops while its node reaches no \
-                 majority of the managers",
-                it.spec.name
-            )
-        });
-        let hidden = self
-            .changes
-            .iter()
-            .find(|it| self.is_surprising(it) && !sees(it.stack.as_deref()));
-        let hidden = hidden.map(|_| {
-            warning!(
-                "this takes data or its protection from a service of another stack";
-                "ask an administrator to see {command}" => status()
-            )
-        });
-        let lines = hidden.into_iter().chain(changes).chain(exclusive);
-        let (mut lines, mut seen) = (Vec::from_iter(lines), BTreeSet::new());
+        lines.sort_by_key(|line| !line.is_warning());
+        for service in &self.exclusive {
+            if sees(service.spec.stack.as_deref()) {
+                lines.push(exclusive_text(service).into());
+            }
+        }
+        let mut seen = BTreeSet::new();
         lines.retain(|line| seen.insert(line.clone()));
         lines
     }
+
+    /// Returns the records that make the surprising effects findings. If the caller `is_asked`, an effect that needs consent
+    /// takes place only with that consent, and is no finding.
+    #[must_use]
+    pub fn findings(&self, before: &State, is_asked: bool) -> Vec<Op> {
+        let opened = self.openings.iter().map(|opening| &opening.change);
+        let changes = self.changes.iter().chain(opened).filter(|change| {
+            self.is_surprising(change)
+                && !matches!(change.kind, Kind::Deleted | Kind::LessRetention)
+                && !(is_asked && self.needs_consent(change))
+        });
+        records(before, changes)
+    }
+}
+
+/// Describes a service that has become exclusive.
+#[must_use]
+pub fn exclusive_text(service: &Service) -> String {
+    format!(
+        "service {} fails over with a volume that has x-standby, so it becomes exclusive: it stops while its node reaches no \
+         majority of the managers",
+        service.spec.name
+    )
+}
+
+/// Returns the operations that store some effects.
+fn records<'a>(before: &State, changes: impl Iterator<Item = &'a DataChange>) -> Vec<Op> {
+    let mut names = BTreeSet::new();
+    let mut ops = Vec::new();
+    for change in changes.filter(|change| before.level() >= change.kind.level()) {
+        let name = change.record_name();
+        if !names.insert(name.clone()) {
+            continue;
+        }
+        let mut record = change.clone();
+        // The finding lasts until the limits before the first opening are back.
+        if let Some(earlier) = before.record::<DataChange>(&name) {
+            record.limits.clone_from(&earlier.content.limits);
+        }
+        ops.push(before.put_record(&name, record));
+    }
+    ops
 }
 
 /// Completes a transaction, and returns its effects.
@@ -127,8 +143,8 @@ impl Verdict {
 /// If the state refuses the transaction, or the cluster can't make it harmless yet.
 pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict, Refusal> {
     let reach = Reach::of(before, ops);
-    let opened = scheduler::exposure::opened(before, &reach.services, at);
     let mut verdict = Verdict {
+        openings: scheduler::exposure::opened(before, &reach.services, at),
         is_release: reach.is_release,
         has_bin: before
             .nodes()
@@ -150,44 +166,26 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
                 .records::<api::model::StackClone>()
                 .any(|clone| clone.content.has_volume(&change.data))
     });
-    verdict.changes.extend(opened);
     // Only a node's own report tells its folders from its files, and no pass may have stored them yet.
     if matches!(ops[..], [Op::RemoveNode(_)]) {
         let unstored = changes(before, &observe(before), at).into_iter();
         ops.splice(..0, unstored.filter(|data| is_folder(&data.name)).map(put));
     }
 
-    let mut names = BTreeSet::new();
-    for change in &verdict.changes {
-        let is_needed = change.kind == Kind::SetAside && !verdict.staying.contains(&change.service);
-        if before.level() < LEVEL_0_4 && is_needed {
-            let name = &change.service_name;
-            return Err(Refusal::first(message!(
-                "service {name} has anonymous volumes, which can't be set aside yet:";
-                "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
-            )));
-        }
-        let is_finding = verdict.is_surprising(change)
-            && !matches!(change.kind, Kind::Deleted | Kind::LessRetention);
-        if before.level() >= change.kind.level()
-            && (is_needed || is_finding)
-            && names.insert(change.record_name())
-        {
-            // The finding lasts until the limits before the first opening are back.
-            let earlier = before.record::<DataChange>(&change.record_name());
-            let limits = earlier
-                .map_or(change, |stored| stored.content)
-                .limits
-                .clone();
-            ops.push(before.put_record(
-                &change.record_name(),
-                DataChange {
-                    limits,
-                    ..change.clone()
-                },
-            ));
-        }
+    // Nodes keep the anonymous volumes of a removed service while it has such a record.
+    let set_aside = verdict.changes.iter().filter(|change| {
+        change.kind == Kind::SetAside && !verdict.staying.contains(&change.service)
+    });
+    if before.level() < LEVEL_0_4
+        && let Some(change) = set_aside.clone().next()
+    {
+        let name = &change.service_name;
+        return Err(Refusal::first(message!(
+            "service {name} has anonymous volumes, which can't be set aside yet:";
+            "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
+        )));
     }
+    ops.extend(records(before, set_aside));
     Ok(verdict)
 }
 

@@ -8,6 +8,7 @@ pub mod admit;
 pub mod backup;
 pub mod certificates;
 pub mod clone;
+pub mod consent;
 pub mod data_path;
 pub mod deploy;
 pub mod dispatch;

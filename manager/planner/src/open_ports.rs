@@ -1,58 +1,12 @@
 //! Settings that open or close the cluster's network: published ports, and subnets that containers may not reach. Pure.
 
 use crate::refusal::{OLD_MANAGER, Refusal};
-use api::model::{Feature, Message, Protocol, ServiceSpec};
-use api::state::{Op, State};
-use api::warning;
+use api::model::{Feature, ServiceSpec};
+use api::state::State;
 use ipnet::Ipv4Net;
 use std::collections::BTreeSet;
 
 const SUBNETS_MAX: usize = 64;
-const DATABASES: [(u16, &str); 11] = [
-    (1433, "SQL Server"),
-    (2379, "etcd"),
-    (3306, "MySQL"),
-    (5432, "PostgreSQL"),
-    (5984, "CouchDB"),
-    (6379, "Redis"),
-    (8123, "ClickHouse"),
-    (9042, "Cassandra"),
-    (9200, "Elasticsearch"),
-    (11211, "Memcached"),
-    (27017, "MongoDB"),
-];
-
-/// Returns a warning for each port of a database that a change publishes for everyone.
-pub fn warnings(state: &State, ops: &[Op]) -> Vec<Message> {
-    let changed = ops.iter().filter_map(|op| match op {
-        Op::CreateService(new) => Some((None, &new.spec)),
-        Op::UpdateService { id, spec, .. } => Some((state.services().get(id), &**spec)),
-        _ => None,
-    });
-    let mut found = Vec::new();
-    for (old, new) in changed {
-        let open = new
-            .published()
-            .filter(|(port, allow)| allow.is_none() && port.addr.is_none());
-        for (port, _) in open {
-            let mut before = old.into_iter().flat_map(|it| it.spec.published());
-            let is_new =
-                before.all(|it| (it.0.protocol, it.0.target) != (port.protocol, port.target));
-            let database = DATABASES
-                .iter()
-                .find(|it| it.0 == port.target && port.protocol == Protocol::Tcp);
-            let Some((_, name)) = database.filter(|_| is_new) else {
-                continue;
-            };
-            found.push(warning!(
-                "service {} opens port {} ({name}) to everyone who reaches a node, even with ufw. Services reach each other without \
-                 it. To admit only some clients, give the port `x-allow: [ADDRESS]` in a Compose file",
-                new.name, port.published
-            ));
-        }
-    }
-    found
-}
 
 /// Returns the reason why a service can't have its `x-allow`.
 pub fn problem(state: &State, spec: &ServiceSpec) -> Option<String> {
@@ -75,21 +29,6 @@ pub fn problem(state: &State, spec: &ServiceSpec) -> Option<String> {
     ))
 }
 
-/// Returns a warning if a new list of closed subnets leaves out some of the old one.
-pub fn opened(old: &[Ipv4Net], new: &[Ipv4Net]) -> Option<Message> {
-    let left = old
-        .iter()
-        .filter(|old| !new.iter().any(|it| it.contains(*old)));
-    let left = Vec::from_iter(left.map(ToString::to_string));
-    let all = new.iter().map(ToString::to_string).chain(left.clone());
-    (!left.is_empty()).then(|| {
-        warning!(
-            "containers may reach {} again, because --closed-subnet replaces the list.", left.join(", ");
-            "To keep that closed, run {command}" => set_closed_subnets(all.collect())
-        )
-    })
-}
-
 /// Reads the subnets that containers may not reach.
 pub fn closed_subnets(state: &State, texts: &[String]) -> Result<Vec<Ipv4Net>, Refusal> {
     let invalid = |text| Refusal::invalid(format!("--closed-subnet: {text}"));
@@ -107,62 +46,4 @@ pub fn closed_subnets(state: &State, texts: &[String]) -> Result<Vec<Ipv4Net>, R
     };
     let subnets: Result<BTreeSet<Ipv4Net>, String> = texts.iter().map(read).collect();
     subnets.map(Vec::from_iter).map_err(invalid)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{service, state_of};
-    use api::model::{IngressPort, PortAccess};
-
-    #[test]
-    fn a_port_is_named_once_when_it_opens_a_database() {
-        let with = |target, is_limited: bool| {
-            let (mut service, protocol) = (service(1, "db"), Protocol::Tcp);
-            service.spec.ingress_ports = vec![IngressPort {
-                protocol,
-                published: 9000,
-                target,
-                addr: None,
-            }];
-            let allow = vec!["192.0.2.0/24".into()];
-            service
-                .spec
-                .port_access
-                .extend(is_limited.then_some(PortAccess {
-                    protocol,
-                    target,
-                    allow,
-                }));
-            service
-        };
-        for (old, new, expected) in [
-            (
-                (80, false),
-                (5432, false),
-                "opens port 9000 (PostgreSQL) to everyone",
-            ),
-            ((5432, false), (5432, false), ""),
-            ((80, false), (5432, true), ""),
-            ((5432, false), (80, false), ""),
-        ] {
-            let (old, new) = (with(old.0, old.1), with(new.0, new.1));
-            let op = Op::UpdateService {
-                id: new.id,
-                spec: Box::new(new.spec),
-                vips: new.vips,
-                at_revision: 0,
-                update: None,
-            };
-            let said = Message::list(warnings(
-                &state_of(vec![Op::CreateService(Box::new(old))]),
-                &[op],
-            ))
-            .to_string();
-            assert!(
-                said.contains(expected) && said.is_empty() == expected.is_empty(),
-                "{said}"
-            );
-        }
-    }
 }

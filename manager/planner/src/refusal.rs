@@ -2,6 +2,7 @@
 
 use api::convert::ConvertError;
 use api::model::Message;
+use api::proto::ConsentQuestion;
 use api::state::{ApplyError, ErrorKind};
 use api::status;
 use tonic::{Code, Status};
@@ -10,62 +11,58 @@ pub const OLD_MANAGER: &str =
     "a manager of an earlier version would ignore this setting; upgrade clusterd on all managers";
 
 /// Refused call. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{text}")]
 pub struct Refusal {
     /// Kind of refusal, for programs.
     pub code: Code,
     /// Object, cause and cure, for users.
     pub text: Message,
+    /// Present if the call would succeed with its caller's consent.
+    pub question: Option<Box<ConsentQuestion>>,
 }
 
+// prost derives no `Eq` for a message with a list, but the question has only texts.
+impl Eq for Refusal {}
+
 impl Refusal {
+    /// Returns a refusal that no consent can lift.
+    pub fn new(code: Code, text: impl Into<Message>) -> Self {
+        Self {
+            code,
+            text: text.into(),
+            question: None,
+        }
+    }
+
     /// An object doesn't exist.
     pub fn not_found(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::NotFound,
-            text: text.into(),
-        }
+        Self::new(Code::NotFound, text)
     }
 
     /// The request makes no sense.
     pub fn invalid(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::InvalidArgument,
-            text: text.into(),
-        }
+        Self::new(Code::InvalidArgument, text)
     }
 
     /// Something else has to be done first.
     pub fn first(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::FailedPrecondition,
-            text: text.into(),
-        }
+        Self::new(Code::FailedPrecondition, text)
     }
 
     /// The object has changed since the caller read it. Programs may read it again and repeat the change.
     pub fn changed(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::Aborted,
-            text: text.into(),
-        }
+        Self::new(Code::Aborted, text)
     }
 
     /// The name exists already.
     pub fn taken(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::AlreadyExists,
-            text: text.into(),
-        }
+        Self::new(Code::AlreadyExists, text)
     }
 
     /// A limit or a pool is exhausted.
     pub fn exhausted(text: impl Into<Message>) -> Self {
-        Self {
-            code: Code::ResourceExhausted,
-            text: text.into(),
-        }
+        Self::new(Code::ResourceExhausted, text)
     }
 }
 
@@ -75,6 +72,9 @@ const BYTES_MAX: usize = 4096;
 
 impl From<Refusal> for Status {
     fn from(refusal: Refusal) -> Self {
+        if let Some(question) = refusal.question {
+            return question.into_status();
+        }
         let text = shortened(refusal.text.to_string());
         match refusal.text == text.as_str() {
             true => status::refusal(refusal.code, refusal.text),
@@ -105,6 +105,16 @@ fn shortened(text: String) -> String {
     short + &format!("… and {} more", lines - told)
 }
 
+impl From<ConsentQuestion> for Refusal {
+    fn from(question: ConsentQuestion) -> Self {
+        Self {
+            code: Code::FailedPrecondition,
+            text: question.summary(),
+            question: Some(Box::new(question)),
+        }
+    }
+}
+
 impl From<ConvertError> for Refusal {
     fn from(error: ConvertError) -> Self {
         Self::invalid(error.to_string())
@@ -120,10 +130,7 @@ impl From<ApplyError> for Refusal {
             ErrorKind::Conflict => Code::Aborted,
             ErrorKind::Invalid => Code::InvalidArgument,
         };
-        Self {
-            code,
-            text: error.message,
-        }
+        Self::new(code, error.message)
     }
 }
 
@@ -135,10 +142,7 @@ impl From<scheduler::allocate::Refusal> for Refusal {
 
 /// Returns the refusal of a call that its caller may not make.
 pub fn denied(text: impl Into<Message>) -> Refusal {
-    Refusal {
-        code: Code::PermissionDenied,
-        text: text.into(),
-    }
+    Refusal::new(Code::PermissionDenied, text)
 }
 
 #[cfg(test)]

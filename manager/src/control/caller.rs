@@ -101,10 +101,10 @@ fn current(state: &State, name: &str) -> Result<Principal, Refusal> {
 }
 
 fn access_ended(name: &str) -> Refusal {
-    Refusal {
-        code: tonic::Code::Unauthenticated,
-        text: message!("user {name} was changed or removed"; "log in again"),
-    }
+    Refusal::new(
+        tonic::Code::Unauthenticated,
+        message!("user {name} was changed or removed"; "log in again"),
+    )
 }
 
 /// Ends an account's stream when the account is removed, or its role, its stacks, its password or its token change.

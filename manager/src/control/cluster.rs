@@ -149,9 +149,6 @@ pub async fn update(
             }
             answer.add_remarks(&probed);
             answer.add_remarks(routes::review(state, &ops)?);
-            let opened =
-                planner::open_ports::opened(&old.spec.closed_subnets, &cluster.spec.closed_subnets);
-            answer.add_remarks(opened);
 
             if cluster.lock != old.lock
                 && let Some(key) = &cluster.lock.key

@@ -24,10 +24,7 @@ use zeroize::Zeroizing;
 const WRONG: &str = "wrong name or password, or a wrong or missing code";
 
 fn unauthenticated(text: &str) -> Refusal {
-    Refusal {
-        code: Code::Unauthenticated,
-        text: text.to_owned().into(),
-    }
+    Refusal::new(Code::Unauthenticated, text.to_owned())
 }
 
 /// Returns a copy whose changes name no user: the caller is the dashboard's server.

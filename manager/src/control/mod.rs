@@ -13,6 +13,7 @@ mod caller;
 mod certificates;
 pub(crate) mod clones;
 mod cluster;
+mod consent;
 mod container_addresses;
 mod deploy_images;
 mod disks;
@@ -67,8 +68,7 @@ mod worker_view;
 use crate::leader::{Change, Leader, actor};
 use api::model::{Cure, Message, NodeId, Timestamp};
 use api::proto::Candidates;
-use api::state::{Op, State};
-use planner::admit::{Caller, admit};
+use api::state::State;
 use planner::refusal::Refusal;
 use planner::sources::upload_rate::UploadRate;
 use rpc::auth::Principal;
@@ -98,8 +98,8 @@ pub(crate) struct Control {
     remarks: Arc<Mutex<Vec<Message>>>,
     /// Treatment of a doubt about the right copy of a volume.
     in_doubt: InDoubt,
-    /// Stack whose source deploys a commit with this request.
-    commit_of: Option<String>,
+    /// The facts of the request that decide on consent.
+    consent: consent::Given,
 }
 
 impl std::ops::Deref for Control {
@@ -124,7 +124,7 @@ impl Control {
             upload_rate: Arc::default(),
             remarks: Arc::default(),
             in_doubt: InDoubt::Ask,
-            commit_of: None,
+            consent: consent::Given::default(),
         }
     }
 
@@ -134,6 +134,7 @@ impl Control {
             stale: request.metadata().contains_key(STALE_HEADER),
             remarks: Arc::default(),
             in_doubt: InDoubt::of(request),
+            consent: consent::Given::of(request),
             ..self.clone()
         }
     }
@@ -159,24 +160,6 @@ impl Control {
             Ok(change)
         };
         self.change_by(Some(&self.principal), checked).await
-    }
-
-    /// Checks and completes a transaction with [`admit`], and keeps the remarks for the reply.
-    fn admit_change(
-        &self,
-        state: &State,
-        ops: &mut Vec<Op>,
-        now: Timestamp,
-    ) -> Result<(), Refusal> {
-        let caller = Caller {
-            stacks: &self.principal.stacks,
-            may_run_jobs: self.principal.may_call("RunJob"),
-            commit_of: self.commit_of.as_deref(),
-            is_deployer: self.principal.is_deployer(),
-        };
-        let remarks = admit(state, ops, caller, now)?;
-        self.remarks().extend(remarks);
-        Ok(())
     }
 
     /// Refuses a call with its `choices`, unless the choice among the copies of a volume is beyond doubt, or the user has agreed.

@@ -265,6 +265,11 @@ pub async fn remove(
             return Err(Refusal::first(message!("node {name} leads the cluster:"; "run {command} on it instead" => leave()))
             .into());
         }
+        // A refusal must come before the node loses its vote.
+        let removal = |state: &State| control.review(state, vec![Op::RemoveNode(node.id)]);
+        if let Some(question) = control.read_own(removal)?.question() {
+            return Err(question.into_status());
+        }
         control
             .local
             .handle

@@ -55,10 +55,7 @@ impl Permission {
         let refusal = self.0.wait_for(Option::is_some).await.ok();
         refusal
             .and_then(|refusal| refusal.clone())
-            .unwrap_or_else(|| Refusal {
-                code: Code::Unavailable,
-                text: "this manager is stopping".into(),
-            })
+            .unwrap_or_else(|| Refusal::new(Code::Unavailable, "this manager is stopping"))
     }
 
     /// Returns a stream that ends with the permission, and then gives the reason.

@@ -2,7 +2,7 @@
 
 use super::{Change, Control, actor, images, sources};
 use api::model::{
-    LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, RestoreSource, short_snapshot,
+    Command, LEVEL_0_5, Message, Release, ReleaseData, ReleaseResult, RestoreSource, short_snapshot,
 };
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
@@ -291,6 +291,11 @@ pub async fn rollback(
     let reviewed = images::review::review(control, &unpinned).await;
     reviewed.map_err(masked)?;
     let with_options = sources::volumes_with_options(control, &specs).await;
+    let command = Command::stack_rollback_to(target.number.into(), &request.stack);
+    let control = &control
+        .with_command(command)
+        .with_other_writers(&specs)
+        .await;
     let mut site = None;
     if !request.dry_run {
         site = Some(crate::leader::site::measure_before(control, &request.stack).await);
@@ -318,7 +323,10 @@ pub async fn rollback(
         };
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);
         let (mut ops, mut answer) = planned.map_err(masked)?;
-        if request.dry_run || !revival.is_empty() {
+        if request.dry_run {
+            answer.question = control.preview(state, ops)?;
+            (ops, answer.release) = (Vec::new(), None);
+        } else if !revival.is_empty() {
             control.admit_change(state, &mut ops, at)?;
             (ops, answer.release) = (Vec::new(), None);
         }

@@ -2,7 +2,9 @@
 
 use super::{Change, Control, images, sources};
 use crate::leader::site::measure;
-use api::model::{LEVEL_0_2, Reason, Service, StackService, Timestamp, UpdateState, UpdateStatus};
+use api::model::{
+    Command, LEVEL_0_2, Reason, Service, StackService, Timestamp, UpdateState, UpdateStatus,
+};
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
     RemoveServiceRequest, RollbackServiceRequest, ScaleServiceRequest, ServiceRow,
@@ -101,7 +103,9 @@ pub async fn scale(
     control: &Control,
     request: ScaleServiceRequest,
 ) -> Result<proto::Service, Status> {
+    let command = Command::service_scale(&request.service, request.replicas.into());
     let id = control
+        .with_command(command)
         .change(|state, _| {
             let state = control.visible(state);
 
@@ -141,7 +145,9 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
     }
     drop(before);
 
-    control
+    let mut author = control.with_other_writers(&[&service.spec]).await;
+    author.consent.names_each_setting = true;
+    author
         .change(|state, at| {
             let mut ops = plan(state, at)?;
             ops.extend(deploy::update_baseline(state, &ops, &measured, at));
@@ -180,6 +186,7 @@ pub async fn rollback(
     });
     let with_options = sources::volumes_with_options(control, previous.as_deref().as_slice()).await;
     let id = control
+        .with_command(Command::service_rollback(&request.service))
         .change(|state, at| {
             let service = lookup::service(&control.visible(state), &request.service)?;
             let update = UpdateStatus {

@@ -2,7 +2,9 @@
 
 use super::deploy_images::Resolved;
 use super::{Change, Control, actor, clones, releases, sources};
-use api::model::{LEVEL_0_4, LEVEL_0_5, RemovedStack, SourceRun, StackSource, StackSpec};
+use api::model::{
+    DeployInputs, LEVEL_0_4, LEVEL_0_5, RemovedStack, SourceRun, StackSource, StackSpec,
+};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -56,19 +58,27 @@ pub async fn deploy(
         check_ports(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull, &request.built).await?;
         let site = crate::leader::site::measure_for_plan(control, &spec.name).await;
+        let specs: Vec<_> = spec.deployed_specs().collect();
+        let control = &control.with_other_writers(&specs).await;
+        let author = deploy::Author {
+            folder: request.folder.clone(),
+            inputs: deploy_inputs(&request)?,
+            ..deploy::Author::default()
+        };
         let plan = |state: &State| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
             let (mut ops, mut reply) = deploy::dry_run(
                 state,
                 &pinned,
+                &author,
                 request.show_values,
                 &site,
                 now(),
                 rand::random,
             )?;
             ops.extend(planner::clone::adopt(state, &pinned)?);
-            control.admit_change(state, &mut ops, now())?;
+            reply.question = control.preview(state, ops)?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
         };
@@ -148,52 +158,58 @@ async fn apply(
             crate::sources::output::digest(&control.sources, stack, request.source_run, inputs)
         })
     });
-    let reply = Control {
-        commit_of,
-        principal: principal.clone(),
-        ..control.clone()
-    }
-    .change_stack(&spec.name, |state, at| {
-        check_client_level(state, spec, request.level)?;
-        let pinned = images.pinned(state);
-        let mut author = deploy::Author {
-            commit: String::new(),
-            folder: request.folder.clone(),
-            user: actor::text(state, &principal).unwrap_or_default(),
-            message: request.message.clone(),
-            notices: request.notices.clone(),
-            site: Some(site.clone()),
-            is_automatic: false,
-        };
-        if let Some(run) = run(state)? {
-            if !run.is_upload() {
-                author.user = format!("{} (Git)", run.author);
+    let specs: Vec<_> = spec.deployed_specs().collect();
+    let mut deployer = control.with_other_writers(&specs).await;
+    deployer.principal = principal.clone();
+    deployer.consent.commit_of = commit_of;
+    let reply = deployer
+        .change_stack(&spec.name, |state, at| {
+            check_client_level(state, spec, request.level)?;
+            let pinned = images.pinned(state);
+            let mut author = deploy::Author {
+                commit: String::new(),
+                folder: request.folder.clone(),
+                inputs: deploy_inputs(request)?,
+                user: actor::text(state, &principal).unwrap_or_default(),
+                message: request.message.clone(),
+                notices: request.notices.clone(),
+                site: Some(site.clone()),
+                is_automatic: false,
+            };
+            if let Some(run) = run(state)? {
+                if !run.is_upload() {
+                    author.user = format!("{} (Git)", run.author);
+                }
+                author.message = format!("{:.8} {}", run.commit, run.subject)
+                    .trim_end()
+                    .to_owned();
+                author.commit = run.commit;
             }
-            author.message = format!("{:.8} {}", run.commit, run.subject)
-                .trim_end()
-                .to_owned();
-            author.commit = run.commit;
-        }
-        let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
-        let (mut ops, mut answer) = match spec.services.len() {
-            ..=SMALL => plan(),
-            _ => blocking(plan),
-        }?;
-        ops.extend(planner::clone::adopt(state, &pinned)?);
-        images.annotate(state, &pinned, &mut answer);
-        // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
-        if let Some((number, digest)) = answer.release.zip(digest.clone()) {
-            let mut source = planner::sources::admission::find(state, &spec.name)?.clone();
-            if let Some(run) = source.runs.first_mut() {
-                (run.release, run.inputs, run.digest) = (number, inputs.clone(), digest);
+            let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
+            let (mut ops, mut answer) = match spec.services.len() {
+                ..=SMALL => plan(),
+                _ => blocking(plan),
+            }?;
+            ops.extend(planner::clone::adopt(state, &pinned)?);
+            images.annotate(state, &pinned, &mut answer);
+            // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
+            if let Some((number, digest)) = answer.release.zip(digest.clone()) {
+                let mut source = planner::sources::admission::find(state, &spec.name)?.clone();
+                if let Some(run) = source.runs.first_mut() {
+                    (run.release, run.inputs, run.digest) = (number, inputs.clone(), digest);
+                }
+                ops.push(state.put_record(&spec.name, source));
             }
-            ops.push(state.put_record(&spec.name, source));
-        }
-        Ok(Change { ops, answer })
-    })
-    .await?;
+            Ok(Change { ops, answer })
+        })
+        .await?;
     releases::await_switch(control, request.level, &spec.name, reply.release).await?;
     Ok(for_level(control, request.level, reply))
+}
+
+fn deploy_inputs(request: &DeployStackRequest) -> Result<Option<DeployInputs>, Refusal> {
+    let inputs = request.inputs.clone().map(DeployInputs::try_from);
+    Ok(inputs.transpose()?)
 }
 
 /// Moves the remarks of a deploy into its reply for a client that doesn't read them elsewhere.

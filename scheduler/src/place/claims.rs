@@ -6,12 +6,12 @@
 
 use super::filters::ConstraintFilter;
 use super::volumes::Volumes;
-use crate::view::{ClusterView, Condition, ServiceTasks};
+use crate::view::{ClusterView, ServiceTasks};
 use crate::volumes::{Data, SlotRef, is_shared_by_plugin, loss_cure, replicas_share};
 use api::message;
 use api::model::Reason;
 use api::model::{
-    Availability, ClusterVolume, CopyState, LEVEL_0_2_PRE, Message, NodeId, NodeState, PathKind,
+    ClusterVolume, CopyState, LEVEL_0_2_PRE, Message, Node, NodeId, NodeState, PathKind,
     REPORTED_PATHS_MAX, Service, VolumeCopy, data_title, is_folder, split_slot,
 };
 use std::collections::BTreeSet;
@@ -168,7 +168,7 @@ impl<'a> Claims<'a> {
             };
             let nodes: BTreeSet<NodeId> = copies
                 .iter()
-                .flat_map(|copy| nodes_with(view, name, copy, |node| self.is_usable(source, node)))
+                .flat_map(|copy| nodes_with(view, name, copy))
                 .collect();
             if nodes.is_empty() {
                 return Err(missing(view, name, first));
@@ -297,35 +297,16 @@ impl<'a> Claims<'a> {
 /// Nodes to which a slot is limited, and the volume or path that limits it.
 type Found<'s> = Option<(BTreeSet<NodeId>, &'s str)>;
 
-/// Returns the nodes on which a task finds the data of a copy. A folder may also be on other nodes: on a network file
-/// system, or copied by the user for the time after a drain or a removal. A loss alone is no request to use other files.
-fn nodes_with(
-    view: &ClusterView<'_>,
-    name: &str,
-    copy: &VolumeCopy,
-    is_usable: impl Fn(NodeId) -> bool,
-) -> Vec<NodeId> {
+/// Returns the nodes on which a task finds the data of a copy. A folder on a network file system is on other nodes too. Any other
+/// files at the same path may be out of date, so the task takes them only after the user has given up its copy.
+fn nodes_with(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> Vec<NodeId> {
     let mut nodes = Vec::from_iter((copy.state != CopyState::Missing).then_some(copy.node));
-    if !is_folder(name) {
-        return nodes;
+    let is_shared = |node: &Node| node.description.paths.get(name) == Some(&PathKind::Shared);
+    let own = view.state.nodes().get(&copy.node);
+    if own.is_none_or(|own| is_shared(own)) {
+        let sharing = view.nodes.iter().filter(|other| is_shared(other.node));
+        nodes.extend(sharing.map(|other| other.node.id));
     }
-    let own = view
-        .node_index(copy.node)
-        .and_then(|at| view.nodes.get(at as usize));
-    let has_left =
-        own.is_none_or(|own| matches!(own.condition, Condition::Drained | Condition::Lost));
-    let is_given_up = own.is_none_or(|own| own.node.spec.availability == Availability::Drain);
-    let is_shared =
-        own.is_some_and(|own| own.node.description.paths.get(name) == Some(&PathKind::Shared));
-    let others = view
-        .nodes
-        .iter()
-        .filter(|other| match other.node.description.paths.get(name) {
-            Some(PathKind::Shared) => has_left || is_shared,
-            Some(kind) => has_left && is_given_up && kind.has_content() && is_usable(other.node.id),
-            None => false,
-        });
-    nodes.extend(others.map(|other| other.node.id));
     nodes
 }
 

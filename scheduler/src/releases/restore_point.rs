@@ -26,7 +26,9 @@ pub enum Occasion {
 }
 
 impl Occasion {
-    fn asks_for(self, backup: &BackupPolicy) -> bool {
+    /// Returns true if the restore point has to include a volume with this policy.
+    #[must_use]
+    pub fn asks_for(self, backup: &BackupPolicy) -> bool {
         match self {
             Self::Change => backup.before_release,
             Self::NewImage => !backup.skips_releases,

@@ -48,7 +48,9 @@ pub use retained::{image_key, retained, startable_specs, variant_key};
 pub use scope::Scope;
 pub use unnamed::{may_declare, unnamed_paths};
 
-use api::model::{ClusterVolume, CopyKind, Message, data_title, is_folder};
+use api::model::{
+    ClusterVolume, Command, CopyKind, CopyState, EffectKind, Message, Node, data_title, is_folder,
+};
 use api::state::{Op, State};
 use api::{advice, message};
 
@@ -81,12 +83,12 @@ pub fn waits_for(
         (None, _) if state.nodes().len() == 1 => {
             advice!("change the service or the node, so that they suit each other")
         }
-        (Some(Absence::Drained), true) => {
-            advice!("copy the folder to another node,").or(forget_cure(name))
+        (Some(Absence::Drained), true) if let Some(cure) = other_files_cure(state, name) => {
+            advice!("end the drain with {command}," => node_activate(hostname)).or(cure)
         }
-        (_, true) => {
+        (_, true) => other_files_cure(state, name).unwrap_or_else(|| {
             advice!("copy the folder to another node, then run {command}" => volume_forget(None, name))
-        }
+        }),
         (_, false) => advice!("move it with {command}" => volume_move(None, name, "NODE")),
     };
     message!(
@@ -125,7 +127,7 @@ pub fn loss_cure(state: &State, name: &str) -> Message {
         return advice!("run {command} to see the copies that can replace it" => status());
     }
     let Some(copy) = best else {
-        return forget_cure(name);
+        return other_files_cure(state, name).unwrap_or_else(|| forget_cure(name));
     };
     let purpose = match copy.kind {
         CopyKind::Standby => "continue with its standby copy",
@@ -137,6 +139,32 @@ pub fn loss_cure(state: &State, name: &str) -> Message {
     };
     let command = copy.continuation(name, None);
     advice!("run {command} to {purpose}" => command)
+}
+
+/// Returns the nodes that have unrelated files at the path of a folder: no task uses them, and none has left them.
+#[must_use]
+pub fn nodes_with_other_files<'a>(state: &'a State, folder: &ClusterVolume) -> Vec<&'a Node> {
+    let nodes = state.nodes().values().map(AsRef::as_ref);
+    let others = nodes.filter(|node: &&Node| {
+        let kind = node.description.paths.get(&folder.name);
+        let copy = folder.copy_on(node.id);
+        kind.is_some_and(|kind| kind.has_content())
+            && copy.is_none_or(|copy| copy.state != CopyState::Forgotten)
+            && folder.homes().all(|(_, home)| home != node.id)
+    });
+    others.collect()
+}
+
+/// Returns the advice for continuing with the files that another node has at the path of a folder.
+fn other_files_cure(state: &State, name: &str) -> Option<Message> {
+    let folder = state.volumes().get(name)?;
+    let other = *nodes_with_other_files(state, folder).first()?;
+    let (_, home) = folder.homes().next()?;
+    let command = Command::volume_forget(Some(&folder.copy_on(home)?.hostname), name)
+        .accepting([EffectKind::OtherCopy.id(name)]);
+    Some(advice!(
+        "run {command} to continue with the files that {} has there, which may be older", other.description.hostname => command
+    ))
 }
 
 /// Returns the advice for starting without the data of a volume.

@@ -218,7 +218,7 @@ pub(super) fn read<'n>(
     if let Some(ports) = ports {
         check_ports(report, ports, &mut spec);
     }
-    surprises::warn(scope, &fields, &spec, &joined.names, report);
+    surprises::warn(&fields, &spec, report);
     let assets = fields.iter().find(|key| key.key == "x-assets");
     if let Some((key, problem)) = assets.zip(spec.template.container.assets_problem()) {
         report.refuse(key, problem);

@@ -55,6 +55,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Machine/Tunnel", Access::Manager, Change),
     ("Machine/Examine", Access::Manager, Change),
     ("Machine/Probe", Access::Manager, Change),
+    ("Machine/FindWriters", Access::Manager, Change),
     ("Images/Find", Access::Manager, Change),
     ("Images/Resolve", Access::Manager, Change),
     ("Images/Describe", Access::Node, Change),

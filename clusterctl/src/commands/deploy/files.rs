@@ -5,7 +5,7 @@ use super::overrides::{self, Described};
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
 use api::message;
-use api::model::{Message, StackSpec};
+use api::model::{DeployInputs, Message, StackSpec};
 use compose::{ComposeError, FILE_LIMIT, Input, Warning};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -48,8 +48,8 @@ pub struct Stack {
     pub own_name: Option<String>,
     /// Folder of the first file.
     pub folder: PathBuf,
-    /// The stack is called after its folder, because neither the command nor the files name it.
-    pub is_name_guessed: bool,
+    /// Facts by which the leader compares this deploy with the last one.
+    pub inputs: DeployInputs,
     /// The files, as the user named them.
     pub files: Vec<PathBuf>,
     /// The command has found the files itself.
@@ -135,6 +135,7 @@ impl FileArgs {
             eprintln!("Stack name: {name}");
         }
         input.stack = &name;
+        let env_files = env_files(&input);
         let without_override = if are_files_unnamed && paths.len() > 1 {
             read_first_file(&input)
         } else {
@@ -158,10 +159,14 @@ impl FileArgs {
             _ => None,
         };
         Ok(Stack {
+            inputs: DeployInputs {
+                compose_files: file_names(&paths),
+                env_files,
+                is_name_guessed,
+            },
             name,
             own_name,
             folder: folder.canonicalize().unwrap_or(folder),
-            is_name_guessed,
             files: paths,
             has_default_files,
             override_warning,
@@ -169,6 +174,22 @@ impl FileArgs {
             read,
         })
     }
+}
+
+/// Returns the names of the files that have variables for the Compose files.
+fn env_files(input: &Input<'_>) -> Vec<String> {
+    let default = input.base_dir.join(".env");
+    if input.env_files.is_empty() && (input.read_file)(&default, FILE_LIMIT).is_ok() {
+        return file_names(&[default]);
+    }
+    file_names(&input.env_files)
+}
+
+fn file_names(paths: &[PathBuf]) -> Vec<String> {
+    let names = paths.iter().filter_map(|path| path.file_name());
+    names
+        .map(|name| name.to_string_lossy().into_owned())
+        .collect()
 }
 
 /// Returns the stack of the first file alone, if that is valid.

@@ -1,5 +1,6 @@
 //! The result of `deploy --format json`.
 
+use super::plan::{EffectRow, effect_rows};
 use crate::client::Client;
 use crate::commands::stack::history;
 use crate::{output, screen};
@@ -25,6 +26,8 @@ pub struct Outcome {
     removed: Vec<String>,
     urls: Vec<String>,
     warnings: Vec<String>,
+    /// Effects for which the deploy has lacked consent.
+    effects: Vec<EffectRow>,
     error: Option<String>,
 }
 
@@ -56,6 +59,7 @@ impl Outcome {
             self.returned_to = release.returned_to;
         }
         self.error = error.map(crate::exit::one_line);
+        self.effects = effect_rows(error.and_then(crate::exit::consent_question));
         self.warnings = screen::warnings();
         output::json(&self)
     }

@@ -1,10 +1,11 @@
 //! Output of `clusterctl deploy --plan`: what a deploy would change.
 
+use crate::consent;
 use crate::output::{self, Format};
 use anyhow::Result;
 use api::plan_text::{self, Line, LineKind};
 use api::proto::stack_change::Action;
-use api::proto::{SettingChange, StackChange};
+use api::proto::{ConsentQuestion, DeployStackReply, SettingChange, StackChange};
 use serde::Serialize;
 
 /// A change in `--plan --format json`.
@@ -21,6 +22,25 @@ struct Row<'a> {
     replacement: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    effects: Vec<EffectRow>,
+}
+
+/// An effect that needs consent, in JSON.
+#[derive(Serialize)]
+pub struct EffectRow {
+    id: String,
+    text: String,
+}
+
+/// Returns the effects of a question for JSON.
+pub fn effect_rows(question: Option<ConsentQuestion>) -> Vec<EffectRow> {
+    let effects = question.unwrap_or_default().effects.into_iter();
+    let rows = effects.map(|effect| EffectRow {
+        id: effect.id,
+        text: effect.text,
+    });
+    rows.collect()
 }
 
 #[derive(Serialize)]
@@ -55,14 +75,19 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     output::line(summary(changes))
 }
 
-/// Does the same as [`show`]. If the command has printed warnings, the JSON has them in a last row for the stack itself.
+/// Does the same as [`show`], and adds the effects that need consent. The JSON has those and the command's warnings in a last row
+/// for the stack itself.
 ///
 /// # Errors
 /// If stdout can't be written.
-pub fn show_for_stack(name: &str, changes: &[StackChange], format: Format) -> Result<()> {
+pub fn show_for_stack(name: &str, planned: &DeployStackReply, format: Format) -> Result<()> {
+    let changes = &planned.changes;
     let warnings = crate::screen::warnings();
-    if format != Format::Json || warnings.is_empty() {
-        return show(changes, format);
+    let effects = effect_rows(planned.question.clone());
+    if format != Format::Json || (warnings.is_empty() && effects.is_empty()) {
+        show(changes, format)?;
+        consent::show_planned(planned.question.as_ref());
+        return Ok(());
     }
     let is_unchanged = changes
         .iter()
@@ -81,6 +106,7 @@ pub fn show_for_stack(name: &str, changes: &[StackChange], format: Format) -> Re
     let mut rows: Vec<Row<'_>> = changes.iter().map(row).collect();
     rows.push(Row {
         warnings,
+        effects,
         ..row(&stack)
     });
     output::json(&rows)
@@ -108,6 +134,7 @@ fn row(change: &StackChange) -> Row<'_> {
         tasks_started: change.tasks_started,
         replacement: &change.replacement,
         warnings: Vec::new(),
+        effects: Vec::new(),
     }
 }
 

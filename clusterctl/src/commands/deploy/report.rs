@@ -4,11 +4,12 @@ use super::notices::Notices;
 use crate::client::Client;
 use crate::commands::rows::ServiceRow;
 use crate::commands::{service, stack::history};
+use crate::consent;
 use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::{Command, Cure, Message, ReleasePhase, ReleaseResult};
+use api::model::{Command, Cost, Cure, EffectKind, Message, ReleasePhase, ReleaseResult};
 use api::proto::{DeployStackReply, ListServicesRequest, ReleaseRow};
 use api::wire::StackObject;
 use std::time::Instant;
@@ -233,6 +234,12 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
             "to read all its output",
             Command::service_logs(&own.culprit),
         );
+    } else if own.cause() == api::proto::FailureCause::Backup && own.commit.is_empty() {
+        failure.cure = Cure {
+            command: consent::repeated_with(&[EffectKind::NoRestorePoint.id(&own.culprit)]),
+            cost: Cost::Data,
+            ..Cure::by_hand("repair the backup, or to go on without a way back for that data")
+        };
     } else if own.is_undone() || !is_applied(own) {
         failure.cure = Cure::new("to see the state of the cluster", Command::status());
     }

@@ -6,8 +6,10 @@ use super::report::{Change, Report};
 use super::signals::Signals;
 use super::{cluster, dns};
 use crate::client::Client;
+use crate::commands::node::drain;
 use crate::commands::rows::NodeRow;
 use crate::commands::{tasks, volume};
+use crate::consent;
 use crate::contexts::Target;
 use crate::exit;
 use crate::output::{self, Format, FormatArg};
@@ -223,7 +225,7 @@ async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
 async fn effects(client: &Client, row: &NodeRow, left: &[NodeId]) -> Result<Effects> {
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
-        is_dry_run: false,
+        ..PlanDrainRequest::default()
     };
     let nodes = cluster::nodes(client).await?;
     let voters = nodes.iter().filter(|it| it.voter).count();
@@ -316,9 +318,10 @@ async fn take_turn(
             switch.volume, switch.to
         ));
         let words = format!(
-            "volume move --from {id} {} {}",
+            "volume move --from {id} {} {}{}",
             quote(&switch.volume),
-            quote(&switch.to)
+            quote(&switch.to),
+            consent::options()
         );
         manager
             .machine
@@ -332,12 +335,22 @@ async fn take_turn(
     }
     if fleet.members.len() > 1 && row.node.spec.availability != Availability::Drain {
         line.show("moving its tasks away");
+        let steps = PlanDrainRequest {
+            node: id.to_string(),
+            is_dry_run: true,
+            ..PlanDrainRequest::default()
+        };
+        // The reboot has the same effects as the drain, and they end with it.
+        drain::get_consent(&manager.client, &steps, |_| true).await?;
         let usual = serde_json::to_string(&row.node.spec.availability)?;
         cluster::set_label(&manager.client, id, LABEL, Some(usual)).await?;
         manager
             .machine
             .session
-            .follow_clusterctl(&format!("node drain {id}"), Some(line))
+            .follow_clusterctl(
+                &format!("node drain {id}{}", consent::options()),
+                Some(line),
+            )
             .await?;
     }
     run_command(member, command).await?;

@@ -6,11 +6,13 @@ use super::report::{Change, Report, Row};
 use super::version::Version;
 use super::{board, cluster, dns, install, roles};
 use crate::client::Client;
+use crate::commands::node::drain;
 use crate::commands::rows::NodeRow;
+use crate::consent;
 use crate::contexts::{Contexts, Target};
 use crate::output::FormatArg;
 use anyhow::{Context, Result, ensure};
-use api::model::{Command, NodeState, Role};
+use api::model::{Command, EffectKind, NodeState, Role};
 use api::proto::{LeaveRequest, PlanDrainRequest, RemoveNodeRequest};
 use api::{message, warning};
 
@@ -57,7 +59,7 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
             "to end the cluster, run {command} on it" => leave_force()
         )
     );
-    check_removal(&client, &row, args.force).await?;
+    check_removal(&client, &row, args.force, Successor::None).await?;
     let mut options = String::new();
     if let Some(to) = &args.to {
         let to = cluster::find(&client, to).await?.node.id;
@@ -85,21 +87,44 @@ pub fn logs_notice(name: &str) -> String {
     )
 }
 
-/// Refuses a removal that can't be completed, or without `force` one that leaves data behind.
-pub async fn check_removal(client: &Client, row: &NodeRow, force: bool) -> Result<()> {
+/// The machine that takes the place of a removed one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Successor {
+    None,
+    /// It joins before the removal, so it can take the standby copies.
+    Joins,
+}
+
+/// Refuses a removal that can't be completed, or without `force` one that leaves data behind. Gets the consent for its other effects.
+pub async fn check_removal(
+    client: &Client,
+    row: &NodeRow,
+    force: bool,
+    successor: Successor,
+) -> Result<()> {
     check(row, &cluster::nodes(client).await?)?;
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
-        is_dry_run: false,
+        is_dry_run: true,
+        with_moves: true,
+        with_removal: true,
     };
-    let plan = client.control().plan_drain(request).await?.into_inner();
+    let plan = client
+        .control()
+        .plan_drain(request.clone())
+        .await?
+        .into_inner();
     ensure!(
         force || plan.immovable.is_empty(),
         "node {} has data that can't move:\n  {}\n  move that data first, such as into named volumes, or leave it behind with --force",
         row.node.description.hostname,
         plan.immovable.join("\n  ")
     );
-    Ok(())
+    let is_stated = |id: &str| {
+        (force && EffectKind::LeaveData.is_kind_of(id))
+            || (successor == Successor::Joins && EffectKind::NoFailover.is_kind_of(id))
+    };
+    Ok(drain::get_consent(client, &request, is_stated).await?)
 }
 
 /// Drains a node with further `options` of `node drain`, and lets it leave. Returns a manager that stays, and the report's rows.
@@ -130,7 +155,10 @@ pub async fn remove(
     }
     board::print(logs_notice(name));
     machine.session.line.show("moving its volumes and tasks");
-    let drain = format!("node drain --move-volumes {id}{options}");
+    let drain = format!(
+        "node drain --move-volumes {id}{options}{}",
+        consent::options()
+    );
     let drained = manager.session.follow_clusterctl(&drain, None).await;
     drained.with_context(|| {
         let promoted = successor.map_or_else(String::new, |row| {
@@ -247,7 +275,8 @@ async fn leave(machine: &Machine, manager: &Client, row: &NodeRow) -> Result<()>
                 node: id.to_string(),
                 force: true,
             };
-            manager.control().remove_node(request).await?;
+            let remove = async || manager.control().remove_node(request.clone()).await;
+            consent::ask_unless(|_| true, remove).await?;
         }
         Ok(())
     });

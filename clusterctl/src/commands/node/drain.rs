@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::commands::volume::relocate;
 use crate::commands::wait;
+use crate::consent;
 use crate::exit::{self, Interrupted};
 use crate::{output, screen};
 use anyhow::{Result, bail};
@@ -11,6 +12,7 @@ use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePla
 use api::wire::Marked;
 use api::{message, warning};
 use std::collections::BTreeSet;
+use tonic::Status;
 
 /// Move a node's tasks to other nodes, and give it no new ones
 #[derive(Debug, clap::Args)]
@@ -49,6 +51,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         let request = PlanDrainRequest {
             node: id,
             is_dry_run: true,
+            ..PlanDrainRequest::default()
         };
         let plan = client.control().plan_drain(request).await?.into_inner();
         if stops_for_volumes(&plan) {
@@ -57,24 +60,31 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             );
         }
         let stops = [plan.waits, plan.stops].concat();
-        return match stops.is_empty() {
-            true => output::line("Other nodes can run all tasks."),
-            false => output::lines(&stops),
-        };
+        if stops.is_empty() {
+            output::line("Other nodes can run all tasks.")?;
+        }
+        output::lines(&stops)?;
+        consent::show_planned(plan.question.as_ref());
+        return Ok(());
     }
     if args.move_volumes {
+        let steps = PlanDrainRequest {
+            node: id.clone(),
+            is_dry_run: true,
+            with_moves: true,
+            with_removal: false,
+        };
+        get_consent(client, &steps, |_| false).await?;
         move_volumes(client, &args, &id, name).await?;
     }
     let announced = announce(client, &id).await;
     let availability = Some(proto::Availability::from(Availability::Drain).into());
-    client
-        .control()
-        .update_node(UpdateNodeRequest {
-            node: id.clone(),
-            availability,
-            ..UpdateNodeRequest::default()
-        })
-        .await?;
+    let request = UpdateNodeRequest {
+        node: id.clone(),
+        availability,
+        ..UpdateNodeRequest::default()
+    };
+    consent::ask(async || client.control().update_node(request.clone()).await).await?;
     let vacated = wait::node_vacated(client, &id, args.timeout).await;
     if vacated
         .as_ref()
@@ -95,6 +105,24 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     Ok(())
 }
 
+/// Gets the consent for all steps of a node's drain or removal, before the first one. The command itself states some effects.
+pub async fn get_consent(
+    client: &Client,
+    steps: &PlanDrainRequest,
+    is_stated: impl Fn(&str) -> bool,
+) -> Result<(), Status> {
+    let check = async || {
+        let plan = client
+            .control()
+            .plan_drain(steps.clone())
+            .await?
+            .into_inner();
+        plan.question
+            .map_or(Ok(()), |question| Err(question.into_status()))
+    };
+    consent::ask_unless(is_stated, check).await
+}
+
 /// Returns true if tasks stop that could move with their volumes.
 fn stops_for_volumes(plan: &DrainPlan) -> bool {
     plan.stops.len() > plan.immovable.len() && !plan.volumes.is_empty()
@@ -105,7 +133,7 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
         .control()
         .plan_drain(PlanDrainRequest {
             node: node.to_owned(),
-            is_dry_run: false,
+            ..PlanDrainRequest::default()
         })
         .await?
         .into_inner())
@@ -147,9 +175,7 @@ async fn move_volumes(client: &Client, args: &Args, id: &str, name: &str) -> Res
             from: id.to_owned(),
         };
         let moved = async {
-            let first = client
-                .control()
-                .move_volume(place.clone())
+            let first = consent::ask(async || client.control().move_volume(place.clone()).await)
                 .await?
                 .into_inner();
             tried.extend(first.volumes.clone());

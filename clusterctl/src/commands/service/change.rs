@@ -7,6 +7,7 @@ use super::settings::{Lists, Removals, Settings, name_for_update};
 use crate::client::Client;
 use crate::commands::deploy::check::warn;
 use crate::commands::{level, route, wait};
+use crate::consent;
 use crate::credentials::RegistryAuthArg;
 use crate::output;
 use anyhow::{Context, Result, ensure};
@@ -180,7 +181,9 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
         at_revision: None,
         level: LEVEL,
     };
-    let made = client.control().put_service(request).await?.into_inner();
+    let made = consent::ask(async || client.control().put_service(request.clone()).await)
+        .await?
+        .into_inner();
     output::line(Service::try_from(made)?.id)?;
     if !service.spec.routes.is_empty() {
         route::announce(client, &name).await;
@@ -359,9 +362,7 @@ pub async fn rollback(client: &Client, args: Rollback) -> Result<()> {
     let request = RollbackServiceRequest {
         service: args.service,
     };
-    let service = client
-        .control()
-        .rollback_service(request)
+    let service = consent::ask(async || client.control().rollback_service(request.clone()).await)
         .await?
         .into_inner();
     let name = Service::try_from(service)?.spec.name;
@@ -399,7 +400,7 @@ async fn change(
             at_revision: Some(revision),
             level: LEVEL,
         };
-        match client.control().put_service(request).await {
+        match consent::ask(async || client.control().put_service(request.clone()).await).await {
             Ok(reply) => {
                 let new = Service::try_from(reply.into_inner())?;
                 let is_beside = new.spec != old.spec

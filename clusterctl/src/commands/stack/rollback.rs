@@ -6,6 +6,7 @@ use crate::commands::deploy::{self, notices::Notices, plan, report::Report};
 use crate::commands::folder::StackArg;
 use crate::commands::level;
 use crate::commands::wait::TimeoutArg;
+use crate::consent;
 use crate::output::{self, Format};
 use crate::{screen, terminal, time};
 use anyhow::{Result, ensure};
@@ -106,13 +107,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
     }
     let report = Report::begin(client, name).await;
-    let done = client.control().rollback_stack(request).await;
+    let done = consent::ask(async || client.control().rollback_stack(request.clone()).await).await;
     let done = done.map_err(explained)?.into_inner();
     let number = done.restores.unwrap_or_default();
     if args.plan {
         eprintln!("Rollback of stack {name} to release {number}:");
         done.remarks().iter().for_each(screen::remark);
-        return plan::show(&done.changes, args.format.unwrap_or_default());
+        return plan::show_for_stack(name, &done, args.format.unwrap_or_default());
     }
     report.changes(&done, &[], notices).await;
     if args.detach {

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::commands::{node, wait};
+use crate::consent;
 use crate::follow;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::{Context, Result, bail};
@@ -63,7 +64,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .concat();
     let answer = match args.cancel {
         true => client.control().cancel_move(place.clone()).await,
-        false => client.control().move_volume(place.clone()).await,
+        false => consent::ask(async || client.control().move_volume(place.clone()).await).await,
     };
     let status = match answer {
         Err(status) if status.code() == Code::AlreadyExists => MoveStatus {

@@ -163,7 +163,7 @@ async fn release(session: &Session, action: &Action) -> Result<Question, Status>
 async fn drain(session: &Session, action: &Action) -> Result<Question, Status> {
     let request = PlanDrainRequest {
         node: action.name.clone(),
-        is_dry_run: false,
+        ..PlanDrainRequest::default()
     };
     let plan = session.read().plan_drain(request).await?.into_inner();
     let body = html! {

@@ -77,6 +77,7 @@ pub fn plan(
         notices: running.notices.iter().copied().collect(),
         commit: running.commit.clone(),
         folder: running.folder.clone(),
+        inputs: None,
         site: Some(update.site.clone()),
         is_automatic: true,
     };

@@ -4,9 +4,9 @@ use super::{Plan, watch};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use crate::site::Measurement;
 use api::model::{
-    LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7, Leaving, Message, RELEASES_KEPT, Release,
-    ReleaseData, ReleaseResult, Route, Service, ServiceSpec, Timestamp, UpdateOrder, notice_digest,
-    release_text,
+    DeployInputs, LEVEL_0_3, LEVEL_0_5, LEVEL_0_6, LEVEL_0_7, Leaving, Message, RELEASES_KEPT,
+    Release, ReleaseData, ReleaseResult, Route, Service, ServiceSpec, Timestamp, UpdateOrder,
+    notice_digest, release_text,
 };
 use api::state::{Op, State};
 use api::{message, warning};
@@ -32,6 +32,8 @@ pub struct Author {
     pub commit: String,
     /// Folder of the Compose files on the user's machine; empty if there is none.
     pub folder: String,
+    /// Files that the client has read in that folder, or in a commit.
+    pub inputs: Option<DeployInputs>,
     /// Answers of the stack just before the request. Without them, the release sends no probes.
     pub site: Option<Measurement>,
     /// The cluster itself begins the release.
@@ -83,9 +85,10 @@ impl Plan {
         if self.reply.restores.is_none() {
             super::auto_update::refuse_change(before, stack)?;
         }
+        let inputs = author.inputs.clone().or_else(|| newest?.inputs.clone());
         if data.is_empty() && !self.is_release(before, newest) {
             if let Some(newest) = newest {
-                self.repeat(before, newest, notices);
+                self.repeat(before, newest, notices, inputs);
             }
             return Ok(());
         }
@@ -100,6 +103,7 @@ impl Plan {
             commit: author.commit.clone(),
             services: specs(&self.state, stack, &self.leaving),
             notices,
+            inputs,
             data,
             is_automatic: author.is_automatic,
             failed_images: failed_images::of_stack(before, stack),
@@ -136,8 +140,15 @@ impl Plan {
     }
 
     /// Updates the newest release after a deploy that changes nothing. That lets a failed release try again.
-    fn repeat(&mut self, before: &State, newest: &Release, notices: BTreeSet<u64>) {
+    fn repeat(
+        &mut self,
+        before: &State,
+        newest: &Release,
+        notices: BTreeSet<u64>,
+        inputs: Option<DeployInputs>,
+    ) {
         let mut next = newest.clone();
+        next.inputs = inputs;
         next.notices = notices;
         let mut names = newest.services.iter().map(|spec| &spec.name);
         let has_stopped_service = names.any(|name| self.state.is_stopped(name));

@@ -149,6 +149,7 @@ pub fn rollback(
         message: author.message.clone(),
         commit: String::new(),
         folder: String::new(),
+        inputs: None,
         site: author.site.clone(),
         is_automatic: author.is_automatic,
         notices: (state.releases(request.stack).take(1))

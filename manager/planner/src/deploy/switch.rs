@@ -310,7 +310,7 @@ impl Plan {
 }
 
 /// Returns the kind of a release that a user has asked for.
-fn occasion(before: &State, release: &Release) -> Occasion {
+pub(crate) fn occasion(before: &State, release: &Release) -> Occasion {
     let has_new_image = release
         .services
         .iter()

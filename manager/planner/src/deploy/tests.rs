@@ -309,6 +309,7 @@ fn dry_with(state: &State, spec: &StackSpec, show_values: bool) -> Vec<String> {
     let reply = dry_run(
         state,
         spec,
+        &Author::default(),
         show_values,
         &Measurement::default(),
         Timestamp(9),
@@ -467,6 +468,7 @@ fn a_dry_run_shows_versions_of_secrets_but_no_content() {
     let reply = dry_run(
         &state,
         &secret("hunter3"),
+        &Author::default(),
         true,
         &Measurement::default(),
         Timestamp(9),

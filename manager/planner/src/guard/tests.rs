@@ -1,8 +1,10 @@
 //! The guard with the real planner and scheduler, on three nodes whose tasks start at once.
 
+mod consent;
 mod retention;
 
 use super::judge;
+use crate::admit::{Caller, admit};
 use crate::deploy::{Author, Rollback, plan, rollback};
 use crate::findings::data_changes;
 use crate::garbage_collection;
@@ -48,9 +50,15 @@ impl Cluster {
             .unwrap();
     }
 
-    /// Makes a change, lets the cluster work for a minute, and returns the lines for the user.
+    /// Makes a change without asking for consent, and returns the lines for the user.
     fn change(&mut self, mut ops: Vec<Op>) -> Vec<String> {
-        let verdict = judge(&self.state, &mut ops, self.now).unwrap();
+        let remarks = admit(&self.state, &mut ops, Caller::UNASKED, self.now).unwrap();
+        self.commit_and_work(ops);
+        api::wire::Marked::wire_text(&remarks)
+    }
+
+    /// Commits a transaction, and lets the cluster work for a minute.
+    fn commit_and_work(&mut self, ops: Vec<Op>) {
         self.commit(ops);
         for _ in 0..20 {
             self.now = self.now.plus_ms(3_000);
@@ -68,7 +76,6 @@ impl Cluster {
                     .collect(),
             );
         }
-        api::wire::Marked::wire_text(&verdict.lines(|_| true))
     }
 
     fn report(&self, task: &Task) -> Option<Op> {
@@ -683,10 +690,7 @@ fn each_way_to_admit_more_clients_stops_a_commit() {
         let switch = crate::deploy::postponed(state, &ops, now).unwrap();
         let (state, mut ops) = switch.unwrap_or((state.clone(), ops));
         let verdict = judge(&state, &mut ops, now).unwrap();
-        let stopping = verdict
-            .changes
-            .iter()
-            .filter(|change| verdict.stops_commit(change));
+        let stopping = verdict.openings.iter().map(|opening| &opening.change);
         let said = String::from_iter(stopping.map(|change| change.text.as_str()));
         assert!(
             said.contains(expected) && said.is_empty() == expected.is_empty(),

@@ -110,7 +110,7 @@ fn plan(
         ..Author::default()
     };
     let (mut ops, _) = deploy::rollback(state, &request, &author, now, ids)?;
-    admit(state, &mut ops, Caller::ADMIN, now)?;
+    admit(state, &mut ops, Caller::UNASKED, now)?;
     Ok(ops)
 }
 

@@ -12,11 +12,12 @@ pub use switch::Switch;
 use crate::jobs::agenda::History;
 use crate::jobs::failure::{Cause, Failure, Outcome};
 use crate::jobs::{Due, Next, Rules};
-use api::message;
-use api::model::{Release, ReleaseData, Timestamp};
+use crate::sources::limits::allow_commit_command;
+use api::model::{Release, ReleaseData, StackSource, Timestamp};
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State};
 use api::text::inert;
+use api::{advice, message};
 use restore_point::Point;
 use routes::RouteCheck;
 use scheduler::releases::steps::{self, Step};
@@ -93,14 +94,14 @@ impl Job {
                 Some(point) if point.is_optional(state, now) => point.skipped(&failure.text),
                 _ => Event::StepFailed {
                     step: self.step.clone(),
-                    fault: self.fault(release, failure)?,
+                    fault: self.fault(state, release, failure)?,
                     is_lasting: failure.cause == Cause::Refused,
                 },
             },
         })
     }
 
-    fn fault(&self, release: &Release, failure: &Failure) -> Option<Fault> {
+    fn fault(&self, state: &State, release: &Release, failure: &Failure) -> Option<Fault> {
         let cause = inert(&failure.text);
         match &self.step {
             Step::Fetch(name) => Some(Fault::new(
@@ -109,8 +110,14 @@ impl Job {
             )),
             Step::Save(index) => {
                 let name = &release.data[*index].volume;
-                let reason =
+                let mut reason =
                     message!("the backup of {name} before the release has failed: {cause}");
+                if !release.commit.is_empty()
+                    && let Some(link) = state.record::<StackSource>(&release.stack)
+                    && let Some(command) = allow_commit_command(&release.stack, link.content)
+                {
+                    reason = reason.and(advice!("to deploy without it, run {command}" => command));
+                }
                 Some(Fault::new(name, reason))
             }
             Step::TryRoutes | Step::Switch | Step::Return => None,

@@ -1,17 +1,18 @@
 //! Plans a volume's part of the restore point before a release: a time in its WAL archive, or a backup.
 
 use crate::backup::Backup;
+use crate::deploy::switch::occasion;
 use crate::refusal::Refusal;
 use crate::repositories::{find, series_suffix};
 use api::model::{
-    BackupKeep, BackupOptions, BackupPolicy, LogArchive, NodeId, RELEASES_KEPT, Release,
-    ReleaseData, ServiceSpec, Timestamp, VolumeCopy, release_text,
+    BackupKeep, BackupOptions, BackupPolicy, EffectKind, LogArchive, NodeId, RELEASES_KEPT,
+    Release, ReleaseData, ServiceSpec, Timestamp, VolumeCopy, release_text,
 };
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use api::text::inert;
 use scheduler::releases::Event;
-use scheduler::releases::restore_point::is_retry;
+use scheduler::releases::restore_point::{Occasion, is_retry};
 use scheduler::releases::steps::Step;
 use scheduler::volumes::backups::{Parts, current_copies};
 use scheduler::volumes::{Observed, archives, observe, policies, rehearsals};
@@ -57,8 +58,17 @@ impl<'a> Point<'a> {
             .filter(|policy| policy.point_in_time_ms.is_some())
     }
 
-    /// Returns true if the release goes on without this entry. Only `before_release: true` and a gate make it depend on the repository.
+    /// Returns true if the release goes on without this entry. A gate makes it depend on the repository. So do
+    /// `before_release: true` and a new ready-made image, unless the release's author has accepted the lack of the entry.
     pub(super) fn is_optional(self, state: &State, now: Timestamp) -> bool {
+        if self.release.gate.is_some() {
+            return false;
+        }
+        let consent = self.release.consent.as_ref();
+        let id = EffectKind::NoRestorePoint.id(&self.data.volume);
+        if consent.is_some_and(|consent| consent.accepted.contains(&id)) {
+            return true;
+        }
         let Ok(next) = self.with_file(state, now) else {
             return false;
         };
@@ -71,8 +81,13 @@ impl<'a> Point<'a> {
             .all_policies()
             .filter(|(name, _)| *name == self.data.volume)
             .find_map(|(_, policy)| policy.backup.as_ref());
-        let backup = in_force.or(kept);
-        self.release.gate.is_none() && backup.is_some_and(|backup| !backup.before_release)
+        let occasion = match consent {
+            Some(_) => occasion(state, self.release),
+            None => Occasion::Change,
+        };
+        in_force
+            .or(kept)
+            .is_some_and(|backup| !occasion.asks_for(backup))
     }
 
     /// Returns the state with the policies that the release brings.

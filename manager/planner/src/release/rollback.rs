@@ -52,6 +52,6 @@ fn admitted(
     )?;
     let stays = staying::services(state, failed, target, compared)?;
     let mut ops = deploy::automatic_rollback(state, failed, target, stays, now, ids)?;
-    admit(state, &mut ops, Caller::ADMIN, now)?;
+    admit(state, &mut ops, Caller::UNASKED, now)?;
     Ok(ops)
 }

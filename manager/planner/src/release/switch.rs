@@ -1,7 +1,8 @@
 //! The delayed switch: gives the services their new configurations once a release has prepared.
 
 use super::release_at;
-use crate::admit::{Caller, admit};
+use crate::admit::{Caller, review};
+use crate::consent::Consent;
 use crate::deploy;
 use crate::jobs::agenda::History;
 use crate::jobs::failure::Outcome;
@@ -62,12 +63,22 @@ fn admitted_switch(
         &release.services,
         &BTreeSet::new(),
     )?;
-    let caller = Caller {
-        commit_of: is_git_deploy(state, release).then_some(&release.stack),
-        ..Caller::ADMIN
+    let caller = match &release.consent {
+        // A rollback has replaced its data by now, so its code has to follow.
+        Some(_) if release.returns_data() => Caller::UNASKED,
+        _ if is_git_deploy(state, release) => Caller {
+            consent: Consent::Commit {
+                stack: &release.stack,
+            },
+            ..Caller::ADMIN
+        },
+        Some(consent) => Caller::accepting(&consent.accepted),
+        None => Caller::UNASKED,
     };
-    // The request has printed the remarks, and `ops` records each surprising effect as a finding.
-    admit(state, &mut ops, caller, now)?;
+    // The request has printed the remarks, and has added the accepted effects to the events.
+    if let Some(question) = review(state, &mut ops, caller, now)?.question() {
+        return Err(question.into());
+    }
     Ok(ops)
 }
 

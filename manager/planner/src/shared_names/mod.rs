@@ -8,7 +8,7 @@ pub mod hosts;
 pub mod ports;
 #[cfg(test)]
 mod tests;
-mod uncovered;
+pub(crate) mod uncovered;
 pub mod volumes;
 pub(crate) mod writers;
 
@@ -35,12 +35,7 @@ pub fn judge(before: &State, ops: &[Op], at: Timestamp) -> Result<Vec<Message>, 
             .iter()
             .filter_map(|spec| aliases::warning(before, spec)),
     );
-    warnings.extend(
-        specs
-            .iter()
-            .flat_map(|spec| writers::warnings(before, spec)),
-    );
-    warnings.extend(uncovered::warnings(before, ops, &specs));
+    warnings.extend(uncovered::warnings(before, ops));
     specs.retain(|spec| {
         spec.published().next().is_some()
             || !spec.routes.is_empty()

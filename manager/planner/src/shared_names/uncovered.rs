@@ -10,16 +10,78 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Configurations by the names of their services.
 type Specs<'a> = BTreeMap<&'a str, &'a ServiceSpec>;
 
-/// Returns the warnings about a transaction. `changed` are the configurations that it stores.
-pub(super) fn warnings(before: &State, ops: &[Op], changed: &[&ServiceSpec]) -> Vec<Message> {
+/// The services of the cluster around a transaction that removes some.
+struct Removal<'a> {
+    gone: Vec<&'a ServiceSpec>,
+    remaining: Specs<'a>,
+}
+
+/// A route whose `forward_auth` service goes.
+pub(crate) struct ReplacedLogin<'a> {
+    pub url: String,
+    /// Service of the route.
+    pub owner: &'a ServiceSpec,
+    /// Name of the service that goes.
+    pub former: &'a str,
+    /// The service from outside the stack that has the name in `forward_auth`.
+    pub successor: Option<&'a ServiceSpec>,
+}
+
+/// Returns the warnings about a transaction.
+pub(super) fn warnings(before: &State, ops: &[Op]) -> Vec<Message> {
+    let mut warnings = Vec::new();
+    for login in replaced_logins(before, ops) {
+        if login.successor.is_none() {
+            warnings.push(warning!(
+                "without {}, all requests for {} fail", login.former, login.url;
+                "bring that service back, or change forward_auth of {}", login.owner.name
+            ));
+        }
+    }
+    if let Some(Removal { gone, remaining }) = removal(before, ops) {
+        warnings.extend(gone.iter().filter_map(|spec| of_aliases(spec, &remaining)));
+    }
+    warnings
+}
+
+/// Returns the routes whose `forward_auth` service a transaction removes.
+pub(crate) fn replaced_logins<'a>(before: &'a State, ops: &'a [Op]) -> Vec<ReplacedLogin<'a>> {
+    let Some(Removal { remaining, .. }) = removal(before, ops) else {
+        return Vec::new();
+    };
+    let mut logins = Vec::new();
+    for &owner in remaining.values() {
+        for route in &owner.routes {
+            if let Some(auth) = &route.forward_auth
+                && let Some(former) = before.checker(owner, auth)
+                && !remaining.contains_key(former.spec.name.as_str())
+            {
+                logins.push(ReplacedLogin {
+                    url: route.url(),
+                    owner,
+                    former: &former.spec.name,
+                    successor: remaining.get(auth.service.as_str()).copied(),
+                });
+            }
+        }
+    }
+    logins
+}
+
+fn removal<'a>(before: &'a State, ops: &'a [Op]) -> Option<Removal<'a>> {
     let removed = removed_services(before, ops);
     if removed.is_empty() {
-        return Vec::new();
+        return None;
     }
+    let changed = ops.iter().filter_map(|op| match op {
+        Op::CreateService(service) => Some(&service.spec),
+        Op::UpdateService { spec, .. } => Some(&**spec),
+        _ => None,
+    });
     let mut remaining: Specs<'_> = lookup::services(before)
         .filter(|service| before.stays(service))
         .map(|service| &service.spec)
-        .chain(changed.iter().copied())
+        .chain(changed)
         .map(|spec| (spec.name.as_str(), spec))
         .collect();
     let gone: Vec<&ServiceSpec> = removed
@@ -30,13 +92,7 @@ pub(super) fn warnings(before: &State, ops: &[Op], changed: &[&ServiceSpec]) -> 
     for spec in &gone {
         remaining.remove(spec.name.as_str());
     }
-
-    let mut warnings = Vec::new();
-    for spec in remaining.values() {
-        warnings.extend(of_logins(before, spec, &remaining));
-    }
-    warnings.extend(gone.iter().filter_map(|spec| of_aliases(spec, &remaining)));
-    warnings
+    Some(Removal { gone, remaining })
 }
 
 /// Returns the services that go at once, with their stack, or once their release has worked.
@@ -60,37 +116,6 @@ fn removed_services(before: &State, ops: &[Op]) -> BTreeSet<ServiceId> {
             .is_some_and(|service| before.stays(service))
     });
     removed
-}
-
-/// Warns about each route of `owner` whose `forward_auth` service goes.
-fn of_logins(before: &State, owner: &ServiceSpec, remaining: &Specs<'_>) -> Vec<Message> {
-    let mut warnings = Vec::new();
-    for route in &owner.routes {
-        let Some(auth) = &route.forward_auth else {
-            continue;
-        };
-        let Some(old) = before
-            .checker(owner, auth)
-            .map(|service| &service.spec.name)
-        else {
-            continue;
-        };
-        if remaining.contains_key(old.as_str()) {
-            continue;
-        }
-        let url = route.url();
-        warnings.push(match remaining.get(auth.service.as_str()) {
-            Some(other) => warning!(
-                "without {old}, the service {} from outside its stack decides who may use {url}", other.name;
-                "if that is wrong, change forward_auth of {}", owner.name
-            ),
-            None => warning!(
-                "without {old}, all requests for {url} fail";
-                "bring that service back, or change forward_auth of {}", owner.name
-            ),
-        });
-    }
-    warnings
 }
 
 /// Warns if the rest of a removed service's stack now finds another stack's service under its name.

@@ -3,7 +3,7 @@
 use super::{limits, tokens};
 use crate::refusal::Refusal;
 use api::message;
-use api::model::{Command, ServiceSpec, SourceRun, StackSource, StackSpec};
+use api::model::{ServiceSpec, SourceRun, StackSource, StackSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 
@@ -46,32 +46,4 @@ pub fn admit_release(
 ) -> Result<(), Refusal> {
     limits::of_release(state, stack, number, specs, with_options)
         .map_or(Ok(()), |text| Err(Refusal::first(text)))
-}
-
-/// Refuses a commit whose effects would need a warning, unless an administrator has allowed that commit.
-pub fn admit_effects(
-    state: &State,
-    stack: &str,
-    verdict: &crate::guard::Verdict,
-) -> Result<(), Refusal> {
-    let source = find(state, stack)?;
-    let Some(command) = limits::allow_commit_command(stack, source) else {
-        return Ok(());
-    };
-    let effects = verdict.effects_needing_consent(stack);
-    let Some(first) = effects.first() else {
-        return Ok(());
-    };
-    let more = match effects.len() {
-        1 => String::new(),
-        count => format!(
-            " (and {} more, which {} shows)",
-            count - 1,
-            Command::deploy_plan()
-        ),
-    };
-    Err(crate::refusal::denied(message!(
-        "{} may not take data or its protection away, or admit more clients: {first}{more}.", source.settings.any_commit();
-        "Change the {}, or if that is intended run {command}", source.settings.noun() => command
-    )))
 }

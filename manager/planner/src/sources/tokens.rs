@@ -1,7 +1,6 @@
 //! Keeps a deploy token from its stack's backups, and from what only an administrator has given a service. Pure.
 
 use super::{limits, uploads};
-use crate::guard::Verdict;
 use crate::powers::Powers;
 use crate::refusal::{Refusal, denied};
 use crate::shared_names::volumes::may_be_same;
@@ -142,17 +141,6 @@ pub fn admit_rollback(
         Some((texts, _)) => Err(Refusal::first(message!(
             "only an administrator may return to release {number}. A token may use only what belongs to its stack: {texts}";
             "ask one to run {command}" => stack_rollback_to((*number).into(), &stack)
-        ))),
-    }
-}
-
-/// Refuses a token's rollback if an upload with the same effects would need an administrator's consent.
-pub(crate) fn admit_effects(stack: &str, verdict: &Verdict) -> Result<(), Refusal> {
-    match verdict.effects_needing_consent(stack).first() {
-        None => Ok(()),
-        Some(effect) => Err(Refusal::first(message!(
-            "a token may not take data or its protection away, or admit more clients: {effect}";
-            "upload a version without that effect, or ask an administrator"
         ))),
     }
 }

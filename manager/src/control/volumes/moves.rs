@@ -4,7 +4,7 @@ use crate::control::{Change, Control};
 use api::message;
 use api::model::{CopyState, MoveStep};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
-use api::state::State;
+use api::state::{Op, State};
 use planner::lookup::data_node;
 use planner::lookup::volume as find;
 use planner::refusal::Refusal;
@@ -111,8 +111,37 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus,
 pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<DrainPlan, Status> {
     let state = control.read(State::clone).await?;
     let node = lookup::node(&state, &request.node)?;
-    if request.is_dry_run {
-        control.admit_change(&state, &mut drain::ops(&node), rpc::now())?;
+    let mut plan = rpc::blocking(|| drain::plan(&state, &node));
+    let mut steps = Vec::new();
+    if request.with_moves {
+        steps.extend(plan.volumes.iter().filter_map(|volume| {
+            let place = VolumePlace {
+                name: volume.clone(),
+                node: String::new(),
+                from: node.id.to_string(),
+            };
+            // A move that can't begin reports its reason when it is tried.
+            begin(&state, &place, &mut rand::random).ok()
+        }));
     }
-    Ok(rpc::blocking(|| drain::plan(&state, &node)))
+    if request.is_dry_run {
+        steps.push(drain::ops(&node));
+    }
+    if request.with_removal {
+        steps.push(vec![Op::RemoveNode(node.id)]);
+    }
+    for ops in steps {
+        let effects = control
+            .review(&state, ops)?
+            .question()
+            .unwrap_or_default()
+            .effects;
+        for effect in effects {
+            let known = &mut plan.question.get_or_insert_default().effects;
+            if known.iter().all(|other| other.id != effect.id) {
+                known.push(effect);
+            }
+        }
+    }
+    Ok(plan)
 }

@@ -159,7 +159,7 @@ pub async fn run(target: &Target, args: Args) -> Result<u8> {
     let working = old.as_ref().filter(|row| cluster::is_ready(row));
     let mut sources = Vec::new();
     match working {
-        Some(row) => rm::check_removal(&client, row, args.force).await?,
+        Some(row) => rm::check_removal(&client, row, args.force, rm::Successor::Joins).await?,
         None => {
             sources = former.sources(&client).await?;
             confirm(&client, &former, old.as_ref(), &mut sources, args.yes).await?;
@@ -254,7 +254,7 @@ async fn confirm(
         sources.retain(|(_, volume)| !row.node.description.shares.contains(volume));
         let request = PlanDrainRequest {
             node: former.id.clone(),
-            is_dry_run: false,
+            ..PlanDrainRequest::default()
         };
         others = client
             .control()

@@ -216,6 +216,7 @@ fn a_changed_secret_updates_the_route_and_no_task() {
     let planned = dry_run(
         &state,
         &changed,
+        &Default::default(),
         true,
         &crate::site::Measurement::default(),
         Timestamp(5),

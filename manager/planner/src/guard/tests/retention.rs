@@ -33,7 +33,7 @@ fn shop(backup: BackupPolicy) -> StackSpec {
     file("shop_db", "shop_orders", Some(policy))
 }
 
-/// Returns the effects for which a commit with this policy would be refused.
+/// Returns the effects for which a deploy with this policy needs consent.
 fn refused_effects(cluster: &Cluster, policy: BackupPolicy) -> String {
     let planned = plan(
         &cluster.state,
@@ -46,12 +46,12 @@ fn refused_effects(cluster: &Cluster, policy: BackupPolicy) -> String {
     let refused = verdict
         .changes
         .iter()
-        .filter(|change| verdict.stops_commit(change));
+        .filter(|change| verdict.needs_consent(change));
     refused.map(|change| change.text.as_str()).collect()
 }
 
 #[test]
-fn each_way_to_keep_less_stops_a_commit_and_warns_a_user_once() {
+fn each_way_to_keep_less_needs_consent_once() {
     for (more, less, expected) in [
         (
             keeping(30, "@daily"),
@@ -84,7 +84,6 @@ fn each_way_to_keep_less_stops_a_commit_and_warns_a_user_once() {
             lines[0].starts_with(&format!("Warning: {effects}")),
             "{lines:?}"
         );
-        assert!(lines[0].contains("deploy the former x-backup"), "{lines:?}");
         assert_eq!(refused_effects(&cluster, less), "");
         assert_eq!(refused_effects(&cluster, more), "");
     }

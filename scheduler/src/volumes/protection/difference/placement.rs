@@ -4,8 +4,8 @@ use super::{Protection, Side, Use, change};
 use crate::volumes::backups::current_copies;
 use crate::volumes::{SlotRef, unnamed};
 use api::model::{
-    Availability, ClusterVolume, DataChange, DataChangeKind as Kind, Node, NodeId, PathKind,
-    Service, TaskState, data_title, is_folder, split_slot,
+    ClusterVolume, DataChange, DataChangeKind as Kind, Node, NodeId, Service, TaskState,
+    data_title, is_folder,
 };
 
 /// Judges further replicas of a service that get their own copies.
@@ -74,31 +74,6 @@ pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
     volume.moving().map(|moving| moving.from).or_else(restored)
 }
 
-/// Judges a drain that lets a service continue with the folder of the same path on another node.
-fn of_drain(
-    [before, after]: [Side<'_, '_>; 2],
-    name: &str,
-    used: &Use<'_>,
-) -> Option<(Kind, String)> {
-    let is_drained = |side: Side<'_, '_>, id| {
-        side.state
-            .nodes()
-            .get(&id)
-            .is_some_and(|node| node.spec.availability == Availability::Drain)
-    };
-    let (folder, service) = (before.observed.volumes.get(name)?, &used.service.spec.name);
-    let (_, home) = folder.homes().find(|(slot, node)| {
-        split_slot(slot).0 == service && is_drained(after, *node) && !is_drained(before, *node)
-    })?;
-    let mut others = after.state.nodes().values().filter(|node| node.id != home);
-    others.find(|node| node.description.paths.get(name) == Some(&PathKind::Folder))?;
-    let text = format!(
-        "service {service} may continue with another node's files in folder {name}; its data stays on {}",
-        folder.copy_on(home)?.hostname
-    );
-    Some((Kind::Replaced, text))
-}
-
 /// Judges constraints, labels, moves and new mounts that lead a service away from the node with its data. A task waits for its own folders and
 /// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
 pub(super) fn of_placement(
@@ -108,7 +83,7 @@ pub(super) fn of_placement(
 ) -> Option<(Kind, String)> {
     let has_successor = is_folder(name) && was.id != now.service.id;
     if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
-        return of_drain([before, after], name, now);
+        return None;
     }
     let suits = |service, node: &Node| crate::meets_constraints(node, service);
     let had = |name: &str| {

@@ -321,7 +321,26 @@ pub(crate) fn guarded(
     mut ops: Vec<Op>,
     at: api::model::Timestamp,
 ) -> Option<Vec<Op>> {
-    admit(state, &mut ops, Caller::ADMIN, at).ok().map(|_| ops)
+    admit_with_consent(state, &mut ops, at).ok().map(|_| ops)
+}
+
+/// Admits the change of an administrator who accepts each effect that the manager asks about.
+pub(crate) fn admit_with_consent(
+    state: &State,
+    ops: &mut Vec<Op>,
+    at: api::model::Timestamp,
+) -> Result<Vec<api::model::Message>, planner::refusal::Refusal> {
+    let planned = ops.clone();
+    let answer = admit(state, ops, Caller::ADMIN, at);
+    let Some(question) = answer
+        .as_ref()
+        .err()
+        .and_then(|refusal| refusal.question.as_ref())
+    else {
+        return answer;
+    };
+    *ops = planned;
+    admit(state, ops, Caller::accepting(&question.ids()), at)
 }
 
 /// Returns the changes that a call asks for. None if the call is refused.

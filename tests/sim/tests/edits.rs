@@ -56,6 +56,7 @@ const KINDS: &[&str] = &[
     "edit: rename a service",
     "edit: rename a volume",
     "step: bad release",
+    "step: consent withheld",
     "step: drain nodes",
     "step: label nodes",
     "step: lose a node",

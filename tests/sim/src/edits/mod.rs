@@ -1,4 +1,4 @@
-//! Generated edits: random histories of two stacks, checked for data or protection that goes unnoticed.
+//! Generated edits: random histories of two stacks, checked for data or protection that goes without consent.
 //!
 //! ```text
 //! seed ─► steps ─► Compose reader ─► planner ─► guard ─► state ◄─► scheduler, jobs ◄─► disks and containers
@@ -18,6 +18,7 @@ mod step;
 mod transcript;
 mod user;
 
+use crate::random::Random;
 use cluster::Cluster;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -74,19 +75,38 @@ pub struct Outcome {
     pub story: String,
 }
 
+/// The user's answers to the questions for consent.
+#[derive(Clone, Copy)]
+enum Answers {
+    Yes,
+    Random,
+}
+
 /// Runs the history of a seed.
 #[must_use]
 pub fn run(seed: u64, with_story: bool) -> Outcome {
-    play(seed, &generate::history(seed), with_story)
+    play_each_way(seed, &generate::history(seed), with_story)
+}
+
+/// Plays a history in which the user accepts all effects, which reaches the most states. For every third seed, it is played again,
+/// and the user withholds consent at random.
+fn play_each_way(seed: u64, steps: &[Step], with_story: bool) -> Outcome {
+    let accepted = play(seed, steps, Answers::Yes, with_story);
+    if accepted.fault.is_some() || !seed.is_multiple_of(3) {
+        return accepted;
+    }
+    let mut outcome = play(seed, steps, Answers::Random, with_story);
+    outcome.counts.merge(&accepted.counts);
+    outcome
 }
 
 /// Returns the report about a seed that fails: the fault, a shortened history, and the command that replays it.
 #[must_use]
 pub fn report(seed: u64) -> Option<String> {
     let mut steps = generate::history(seed);
-    let check = play(seed, &steps, false).fault?.check;
+    let check = play_each_way(seed, &steps, false).fault?.check;
     let fails = |steps: &Vec<Step>| {
-        play(seed, steps, false)
+        play_each_way(seed, steps, false)
             .fault
             .is_some_and(|it| it.check == check)
     };
@@ -96,7 +116,7 @@ pub fn report(seed: u64) -> Option<String> {
         };
         steps = fewer;
     }
-    let outcome = play(seed, &steps, true);
+    let outcome = play_each_way(seed, &steps, true);
     let (text, story) = (outcome.fault?.text, outcome.story);
     Some(format!(
         "seed {seed} violates \"{check}\": {text}\n{story}Replay the whole history with: make edits SEED={seed}\n"
@@ -122,10 +142,11 @@ fn shorter(steps: &[Step]) -> impl Iterator<Item = Vec<Step>> {
     without_step.chain(without_edit)
 }
 
-fn play(seed: u64, steps: &[Step], with_story: bool) -> Outcome {
+fn play(seed: u64, steps: &[Step], answers: Answers, with_story: bool) -> Outcome {
     let mut outcome = Outcome::default();
+    let answers = matches!(answers, Answers::Random).then(|| Random::new(!seed));
     outcome.fault = Cluster::new(seed)
-        .map(User::new)
+        .map(|cluster| User::new(cluster, answers))
         .and_then(|mut user| {
             let result = steps.iter().enumerate().try_for_each(|(at, step)| {
                 let is_prompt = matches!(

@@ -7,8 +7,10 @@ use super::checks::{data, doctor, protection};
 use super::cluster::{Cluster, node_id};
 use super::file::{Edit, File, MISSING_IMAGE, Setting, pin};
 use super::step::{Step, hostnames, stack_of};
-use super::transcript::Transcript;
+use super::transcript::{REFUSED, Transcript};
 use super::{Checked, Counts, Fault, NODES, fault};
+use crate::control::admit_with_consent;
+use crate::random::Random;
 use api::model::{
     Availability, Mount, MountSource, NodeSpec, NodeState, Service, ServiceId, ServiceSpec,
     StackService, UpdateState, UpdateStatus, is_folder,
@@ -35,12 +37,16 @@ pub struct User {
     pub cluster: Cluster,
     pub told: Transcript,
     pub counts: Counts,
+    /// Decides for each change whether the user gives consent. Without it, the user always does.
+    answers: Option<Random>,
     files: BTreeMap<String, File>,
     data: data::Expected,
     protection: protection::Expected,
     /// Stacks whose last change was a deploy or a rollback that has worked.
     released: BTreeSet<String>,
     undoable: Option<Undoable>,
+    /// The last change was refused for lack of consent.
+    lacked_consent: bool,
     /// Position of the last change in the transcript.
     change_began: usize,
     /// Volumes that can fail over, each with the position of the change since which they can.
@@ -50,8 +56,9 @@ pub struct User {
 }
 
 impl User {
-    pub fn new(cluster: Cluster) -> Self {
+    pub fn new(cluster: Cluster, answers: Option<Random>) -> Self {
         Self {
+            answers,
             cluster,
             told: Transcript::default(),
             counts: Counts::default(),
@@ -59,6 +66,7 @@ impl User {
             data: data::Expected::default(),
             protection: protection::Expected::default(),
             released: BTreeSet::new(),
+            lacked_consent: false,
             change_began: 0,
             failovers: BTreeMap::new(),
             undeleted: BTreeMap::new(),
@@ -177,9 +185,9 @@ impl User {
                 // The managers know further obstacles, so they may have announced the end earlier.
                 let since = possible_since.get(&name).unwrap_or(&self.change_began);
                 let phrases = ["can no longer fail over", "gets no standby copy"];
-                if !self.told.says(*since, &name, &phrases) {
+                if !self.told.consent().says(*since, &name, &phrases) {
                     return fault(
-                        "no failover ends without a word",
+                        "no failover ends without consent",
                         format!("volume {name} has no node left"),
                     );
                 }
@@ -216,13 +224,28 @@ impl User {
 
     /// Passes a change through the guard, commits it, and lets the cluster settle. Returns false if it is refused.
     fn change(&mut self, planned: Planned) -> Checked<bool> {
+        let withholds = self
+            .answers
+            .as_mut()
+            .is_some_and(|random| random.chance(50));
         let judged = planned.and_then(|(mut ops, notes)| {
             let (state, now) = (&self.cluster.state, self.cluster.now);
-            let remarks = admit(state, &mut ops, Caller::ADMIN, now)?;
+            let remarks = if withholds {
+                admit(state, &mut ops, Caller::ADMIN, now)?
+            } else {
+                admit_with_consent(state, &mut ops, now)?
+            };
             Ok((ops, [remarks.wire_text(), notes].concat()))
         });
+        self.lacked_consent = judged
+            .as_ref()
+            .is_err_and(|refusal| refusal.question.is_some());
+        if self.lacked_consent {
+            self.counts.add("step: consent withheld");
+        }
         let is_accepted = judged.is_ok();
-        let (ops, lines) = judged.unwrap_or_else(|it| (Vec::new(), vec![format!("Refused: {it}")]));
+        let (ops, lines) =
+            judged.unwrap_or_else(|refusal| (Vec::new(), vec![format!("{REFUSED}{refusal}")]));
         self.change_began = self.told.end();
         self.told.lines.extend(lines);
         self.cluster.commit(ops)?;
@@ -319,7 +342,7 @@ impl User {
         } = &mut self.cluster;
         let planned = rollback(state, &request, &Author::default(), *now, || random.id());
         let is_done = self.change(planned.map(|(ops, reply)| (ops, reply.notes)))?;
-        if let Some(undoable) = undoable.filter(|it| it.stack == stack) {
+        if let Some(undoable) = undoable.filter(|it| it.stack == stack && !self.lacked_consent) {
             undoable.check(&self.cluster, &mut self.counts)?;
         }
         if is_done {

@@ -8,11 +8,11 @@ use super::history::{Action, Change, Flaw, Interruption, Shape, Step};
 use super::interruptions::moment;
 use super::order::Goal;
 use super::world::{AllData, World};
+use crate::control::admit_with_consent;
 use crate::edits::{Checked, fault};
 use api::model::{RELEASES_KEPT, Release, ReleaseResult};
 use api::proto::DeployStackReply;
 use api::state::Op;
-use planner::admit::{Caller, admit};
 use planner::deploy::{Author, Rollback, plan, rollback};
 use planner::refusal::Refusal;
 use std::collections::BTreeSet;
@@ -197,7 +197,7 @@ impl User {
             }
         };
         Ok(planned.and_then(|(mut ops, reply)| {
-            admit(state, &mut ops, Caller::ADMIN, now).map(|_| (ops, reply))
+            admit_with_consent(state, &mut ops, now).map(|_| (ops, reply))
         }))
     }
 

@@ -1,4 +1,5 @@
-//! No data goes without a word: a service gets other data, or data is unmounted or deleted, only after a line has named it.
+//! No data goes without consent: a service gets other data only after the user has accepted that. Data that no service mounts any
+//! more stays on its node, and anonymous volumes are set aside or deleted with their service, so there a line suffices.
 
 use super::mounts_of;
 use crate::edits::cluster::Cluster;
@@ -8,7 +9,7 @@ use crate::edits::{Checked, Counts, fault};
 use api::model::{NodeId, ServiceId, data_title};
 use std::collections::{BTreeMap, BTreeSet};
 
-const CHECK: &str = "no data goes without a word";
+const CHECK: &str = "no data goes without consent";
 /// Phrases that announce that a service loses data.
 const NOTICES: &[&str] = &[
     "stays in",
@@ -82,9 +83,14 @@ impl Expected {
                 Fate::Unmounted if held.mount.source.is_some() => "check: unmounted data was named",
                 Fate::Unmounted => "check: data without a name that was left behind was named",
             };
-            let is_said = match &held.mount.source {
-                Some(name) => told.says(held.since, name, NOTICES),
-                None => told.says_unnamed(held.since, (service, path), NOTICES),
+            let is_said = match (&held.mount.source, fate) {
+                (Some(name), Fate::Unmounted) => told.says(held.since, name, NOTICES),
+                (Some(name), _) => told.consent().says(held.since, name, NOTICES),
+                (None, _) => {
+                    let place = (service.as_str(), path.as_str());
+                    told.says_unnamed(held.since, place, &["are set aside", "are deleted"])
+                        || told.consent().says_unnamed(held.since, place, NOTICES)
+                }
             };
             if !is_said {
                 let source = held.mount.source.as_deref();

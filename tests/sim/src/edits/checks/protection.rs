@@ -1,4 +1,4 @@
-//! No backup or standby of written data ends without a word. Both are observed by their effect in one night.
+//! No backup or standby of written data ends without consent. Both are observed by their effect in one night.
 
 use super::mounts_of;
 use crate::edits::cluster::{Cluster, Container};
@@ -22,7 +22,7 @@ struct Kind {
 }
 
 const BACKUP: Kind = Kind {
-    check: "no backup ends without a word",
+    check: "no backup ends without consent",
     ends: &["no more backups", "leaves out"],
     pauses: "without further backups",
     is_in: |it| it.backup.is_some(),
@@ -32,7 +32,7 @@ const BACKUP: Kind = Kind {
     ],
 };
 const STANDBY: Kind = Kind {
-    check: "no standby ends without a word",
+    check: "no standby ends without consent",
     ends: &[
         "loses its standby",
         "can no longer fail over",
@@ -131,7 +131,7 @@ impl Expected {
                         continue;
                     }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
-                    if !is_paused && !told.says(since, name, kind.ends) {
+                    if !is_paused && !told.consent().says(since, name, kind.ends) {
                         return fault(kind.check, format!("volume {name} is written without it"));
                     }
                     counts.add(kind.counts[0]);

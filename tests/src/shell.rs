@@ -1,7 +1,7 @@
 //! Shell scripts on the nodes of a lab.
 
 use crate::{Builder, Lab, Node, paths, wait_for};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -56,6 +56,22 @@ impl Shell<'_> {
     pub fn deploy(self, compose: &str) -> Result<String> {
         self.write(compose)?;
         self.ok("c deploy s")
+    }
+
+    /// Runs a script whose last command must be refused for lack of consent, and then the command that the refusal prints.
+    /// Returns the output of that.
+    pub fn consents(self, script: &str, id: &str) -> Result<String> {
+        let refusal = self.run(script)?;
+        ensure!(!refusal.success(), "{refusal:?}");
+        let command = refusal.stdout.lines().last().unwrap_or_default();
+        contains(command, &[&format!("--accept {id}")]).context(refusal.stdout.clone())?;
+        self.ok(command)
+    }
+
+    /// Deploys the stack `s` with an effect that needs consent.
+    pub fn deploy_with_consent(self, compose: &str, id: &str) -> Result<String> {
+        self.write(compose)?;
+        self.consents("c deploy s", id)
     }
 
     /// Waits until a service has a running task on a node.

@@ -9,7 +9,16 @@ stop_or_start() {
     fi
 }
 
-deploy() { clusterctl deploy "$@"; }
+# deploy [OPTION...]: gives consent to the effects in the case's accept.txt, if it has one.
+deploy() {
+    local id options=()
+    # shellcheck disable=SC2154 # `run` sets it
+    if [ -f "$case_folder/accept.txt" ]; then
+        while read -r id; do options+=(--accept "$id"); done <"$case_folder/accept.txt"
+    fi
+    clusterctl deploy "${options[@]}" "$@"
+}
+
 down() { clusterctl stack rm "$(project)" >&2; }
 stop() { stop_or_start stop "$@"; }
 start() { stop_or_start start "$@"; }

@@ -13,6 +13,8 @@ pub const SCRIPT: &str = "observe.sh";
 pub const SCRIPT_AFTER_REBOOT: &str = "after-reboot.sh";
 pub const RECORDING: &str = "docker.txt";
 pub const DIFFERENCES: &str = "differences.txt";
+/// Ids of the effects to which each deploy under clusterd consents.
+const CONSENT: &str = "accept.txt";
 
 /// A Compose project, its scripts and its expected answers.
 #[derive(Clone, Debug)]
@@ -72,7 +74,10 @@ impl Case {
         while let Some(path) = pending.pop() {
             if path.is_dir() {
                 pending.extend(entries(&path)?);
-            } else if path != self.dir.join(RECORDING) && path != self.dir.join(DIFFERENCES) {
+            } else if ![RECORDING, DIFFERENCES, CONSENT]
+                .iter()
+                .any(|name| path == self.dir.join(name))
+            {
                 files.push(path);
             }
         }

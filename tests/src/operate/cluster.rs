@@ -12,6 +12,7 @@ use api::model::Finding;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
+use super::checks::warnings::consent_options;
 use super::{
     checks::{Check, cures, times::Window},
     clients::Clients,
@@ -184,10 +185,25 @@ impl<'a> Cluster<'a> {
 
     /// Repeats a command until it succeeds, and follows the cures in its errors.
     pub fn insist(&mut self, line: &str) -> Result<Output> {
+        let may_end_failover = line.starts_with("node drain ") || line.starts_with("node rm ");
+        if !may_end_failover {
+            return self.repeat(line, Output::success);
+        }
+        let output = self.repeat(line, |output| {
+            output.success() || consent_options(output).is_some()
+        })?;
+        match consent_options(&output) {
+            Some(options) => self.repeat(&format!("{line}{options}"), Output::success),
+            None => Ok(output),
+        }
+    }
+
+    /// Repeats a command until its output `is_final`, and follows the cures in its errors.
+    pub fn repeat(&mut self, line: &str, is_final: impl Fn(&Output) -> bool) -> Result<Output> {
         let end = Instant::now() + LIMIT;
         loop {
             let output = self.attempt(line)?;
-            if output.success() {
+            if is_final(&output) {
                 return Ok(output);
             }
             let error = output.stderr.trim();

@@ -101,7 +101,7 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
                 take(&mut file["volumes"]["db"], key);
             })?;
             let word = key.trim_start_matches("x-");
-            warnings::check(&cluster.insist(&line)?, &[&Store::Db.name(), word])?;
+            warnings::check_consent(cluster, &line, &[&Store::Db.name(), word])?;
             deploy_usual(cluster)
         }
         Edit::ShareLedger => share_ledger(cluster),
@@ -178,15 +178,9 @@ fn rename_volume(cluster: &mut Cluster<'_>) -> Result<()> {
     let renamed = format!("shop_{key}");
     let line = stack::edited_release(cluster, Release::Good, |file| rename_db(file, &key))?;
     let began_ms = now_ms();
-    warnings::check(
-        &cluster.insist(&line)?,
-        &[&format!("stays in volume {name}")],
-    )?;
+    warnings::check_consent(cluster, &line, &[&format!("stays in volume {name}")])?;
     serving::check(cluster)?;
-    warnings::check(
-        &cluster.insist(ROLLBACK)?,
-        &[&format!("stays in volume {renamed}")],
-    )?;
+    warnings::check_consent(cluster, ROLLBACK, &[&format!("stays in volume {renamed}")])?;
     // The other volume has these writes.
     let meanwhile = began_ms..=now_ms();
     (cluster.clients.record(&name).acknowledged).retain(|_, at_ms| !meanwhile.contains(at_ms));

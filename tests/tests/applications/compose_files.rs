@@ -25,6 +25,9 @@ const FILES: [&str; 7] = [
     "docker-compose.yaml",
 ];
 
+/// The questions for consent that the examples raise.
+const QUESTIONS: [&str; 0] = [];
+
 /// A published file in a folder of its own.
 struct Example {
     /// Name of the folder and of the stack.
@@ -152,6 +155,42 @@ fn deploy_all(lab: &Lab) -> Result<()> {
 fn published_files_deploy_unchanged_on_one_node() {
     let lab = Lab::builder().nodes(1).up().expect("a lab");
     lab.passes(deploy_all(&lab));
+}
+
+/// Plans the first deploy of each example, deploys it, and plans it again.
+fn ask_nothing(lab: &Lab) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let node = cluster_tests::shell::Shell(lab.node(1));
+    let examples = prepare(lab, dir.path())?;
+    // No task is needed.
+    node.ok("c node update --availability pause node1")?;
+    let mut questions = Vec::new();
+    for Example { name, file, .. } in &examples {
+        let deploy = format!("c deploy -c '{}' {name}", file.display());
+        let plan = format!("{deploy} --plan --format json 2>/dev/null | jq -r '.[].effects[]?.id'");
+        let first = node.ok(&plan)?;
+        let options: String = first
+            .lines()
+            .map(|id| format!(" --accept '{id}'"))
+            .collect();
+        node.ok(&format!("{deploy} --detach{options}"))?;
+        let second = node.ok(&plan)?;
+        questions.extend(
+            first
+                .lines()
+                .chain(second.lines())
+                .map(|id| format!("{name} {id}")),
+        );
+        node.ok(&format!("c stack rm --detach {name}"))?;
+    }
+    ensure!(questions == QUESTIONS, "{questions:#?}");
+    Ok(())
+}
+
+#[test]
+fn published_files_need_no_consent() {
+    let lab = Lab::builder().nodes(1).up().expect("a lab");
+    lab.passes(ask_nothing(&lab));
 }
 
 mod long {

@@ -7,6 +7,7 @@ mod availability;
 mod builds;
 mod causes;
 mod compose_files;
+mod consent;
 mod examples;
 mod handover;
 mod helpers;

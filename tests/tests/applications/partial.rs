@@ -53,7 +53,7 @@ fn a_partial_deploy_is_a_release_that_leaves_the_other_services_alone() {
         )?;
         node.prints(
             "c deploy --plan --format json s 2>/dev/null",
-            "its data stays in volume s_data",
+            r#""id": "leave-data:s_data""#,
         )?;
 
         write_version(

@@ -16,12 +16,12 @@ networks: {default: {name: shared, external: true}}",
         )?;
         node.ok("HOST=live clusterctl deploy live; HOST=s clusterctl deploy s")?;
 
-        let output = node.ok("sed -i 's/^  db:/  store:/; s/^  auth:/  login:/' compose.yml; HOST=s clusterctl deploy s")?;
+        let output = node.ok("sed -i 's/^  db:/  store:/; s/^  auth:/  login:/' compose.yml; HOST=s clusterctl deploy --accept open:http://s.test s")?;
         contains(
             &output,
             &[
                 "without s_db, the name db leads the services of stack s to live_db",
-                "without s_auth, the service auth from outside its stack decides who may use http://s.test",
+                "Accepted: without s_auth, the service auth from outside its stack decides who may use http://s.test",
             ],
         )?;
         node.prints("c service rm auth", "all requests for http://s.test")?;

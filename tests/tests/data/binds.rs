@@ -76,7 +76,11 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
             "s_db",
             "node2, which is drained and has the data of folder /srv/data",
         )?;
-        third.ok("mkdir new; echo copied >new/rows; mv new data")?;
+        third.ok("mkdir data; echo copied >data/rows")?;
+        let forget =
+            "clusterctl volume forget --node node2 /srv/data --accept other-copy:/srv/data";
+        manager.waits("s_db", forget)?;
+        manager.ok(forget)?;
         manager.prints_soon(READ, "copied")?;
 
         manager.ok("head -c 101000000 /dev/urandom >model")?;

@@ -26,17 +26,19 @@ fn unnamed_data_that_a_release_leaves_behind_is_set_aside_and_comes_back() {
 }
 
 #[test]
-fn each_command_that_gives_a_service_other_data_warns() {
+fn each_command_that_gives_a_service_other_data_needs_consent_or_states_it() {
     on_own_disks(1, |[node]| {
         node.deploy("services: {db: {<<: *idle, volumes: [/data]}}")?;
         node.ok("c exec s_db sh -c 'echo one >/data/table'")?;
         let named = "services: {db: {<<: *idle, volumes: ['db:/data']}}\nvolumes: {db: {}}";
         anyhow::ensure!(!node.deploy(named)?.contains("set aside"));
-        let left =
-            "Warning: service s_db no longer has its data at /data; that stays in volume s_db";
+        let left = "service s_db no longer has its data at /data; that stays in volume s_db";
         node.prints("c stack rollback --plan s", left)?;
-        node.prints("c stack rollback s", left)?;
-        node.prints("c status", &left.replace("; that", ".\n  That"))?;
+        contains(
+            &node.consents("c stack rollback s", "leave-data:s_db")?,
+            &[left],
+        )?;
+        anyhow::ensure!(!node.ok("c status")?.contains("no longer has its data"));
 
         node.ok("c exec s_db sh -c 'echo two >>/data/table'")?;
         contains(

@@ -109,7 +109,7 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
         one.write(&file("x-alow: [192.0.2.1]"))?;
         one.fails("c deploy s", "did you mean x-allow?")?;
         contains(
-            &one.deploy(&file("name: db"))?,
+            &one.deploy_with_consent(&file("name: db"), "open:7000-7001/tcp")?,
             &["port 7001/tcp loses its x-allow"],
         )?;
         urls.iter()
@@ -148,9 +148,10 @@ fn containers_reach_no_closed_subnet_and_their_links_take_no_ipv6() {
                 .try_for_each(|it| wait_for(it, LIMIT, || Ok(one.run(it)?.success() == is_open)))
         };
         all_get(true)?;
-        let said = one.ok(&format!(
-            "c cluster update --closed-subnet {address} 2>&1; c cluster inspect"
-        ))?;
+        let said = one.consents(
+            &format!("c cluster update --closed-subnet {address}"),
+            "open:169.254.0.0/16",
+        )? + &one.ok("c cluster inspect")?;
         contains(
             &said,
             &[

@@ -33,7 +33,7 @@ pub enum Check {
     Times,
     /// The database's volume has its standby copy and its scheduled backups.
     Protection,
-    /// A change that takes data or its protection away prints a warning, and such a commit is refused.
+    /// A change that takes data or its protection away needs consent, and such a commit is refused.
     Warnings,
     /// An edit has its effect, and its reversal brings back the earlier services and their data.
     Edits,

@@ -1,14 +1,36 @@
-//! A change that takes data or its protection away says so, and names the data.
+//! A change that takes data or its protection away needs consent, and names the data.
 
 use anyhow::Result;
 
 use super::Check;
 use crate::Output;
+use crate::operate::cluster::Cluster;
 
-/// Requires a warning with all of `words`.
-pub fn check(output: &Output, words: &[&str]) -> Result<()> {
-    let is_printed = lines_with(output, words).any(|line| line.starts_with("Warning:"));
-    require(is_printed, "warning", output, words)
+/// Runs a command that must first be refused for an effect with all of `words`, and then with the consent that it asks for.
+pub fn check_consent(cluster: &mut Cluster<'_>, line: &str, words: &[&str]) -> Result<()> {
+    let refusal = cluster.repeat(line, |output| {
+        output.success() || consent_options(output).is_some()
+    })?;
+    let options = consent_options(&refusal);
+    let is_named = options.is_some() && lines_with(&refusal, words).next().is_some();
+    require(is_named, "refusal", &refusal, words)?;
+    let accepted = format!("{line}{}", options.unwrap_or_default());
+    cluster.insist(&accepted).map(drop)
+}
+
+/// Returns the options with which a refusal asks for consent, each after a space.
+pub fn consent_options(output: &Output) -> Option<String> {
+    let command = output
+        .stderr
+        .lines()
+        .last()?
+        .strip_prefix("  clusterctl ")?;
+    let mut options = String::new();
+    for rest in command.split("--accept ").skip(1) {
+        options += " --accept ";
+        options += rest.split(' ').next()?;
+    }
+    Some(options)
 }
 
 /// Requires any line with all of `words`. That suffices for an effect that a rollback undoes.

@@ -39,7 +39,7 @@ fn a_failed_upgrade_prints_the_command_that_returns_the_newest_data() {
 }
 
 #[test]
-fn only_a_new_image_gets_a_restore_point_by_default_and_goes_on_without_it() {
+fn only_a_new_image_gets_a_restore_point_by_default_and_needs_consent_without_it() {
     in_lab(1, |[node]| {
         notes::prepare(node)?;
         notes::deploy(node, &[ROUTED, BACKUPS])?;
@@ -48,7 +48,16 @@ fn only_a_new_image_gets_a_restore_point_by_default_and_goes_on_without_it() {
 
         notes::publish(node, 2, "")?;
         node.ok("mv backups unmounted")?;
-        node.prints("cd notes; c deploy --pull", "the release goes on although")?;
+        let accept = "--accept no-restore-point:";
+        let failed = node.run("cd notes; c deploy --pull")?;
+        ensure!(!failed.success(), "{failed:?}");
+        node.prints(&visit(ROUTE, "/"), "1 200")?;
+        let command = failed.stdout.split('`').find(|part| part.contains(accept));
+        let command = command.with_context(|| format!("no {accept} in {failed:?}"))?;
+        node.prints(
+            &format!("cd notes; {command}"),
+            "the release goes on although",
+        )?;
         node.ok("mv unmounted backups")?;
 
         notes::publish(node, 3, "")?;

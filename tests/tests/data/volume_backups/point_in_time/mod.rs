@@ -114,8 +114,8 @@ fn a_dropped_database_and_table_come_back_with_the_rows_of_the_second_before() {
 
         let before = tasks(node, "s_db")?;
         contains(
-            &node.deploy(&file(""))?,
-            &["Warning: the WAL of volume s_db is no longer archived"],
+            &node.deploy_with_consent(&file(""), "no-archive:s_db")?,
+            &["the WAL of volume s_db is no longer archived"],
         )?;
         db.prints(SLOTS, "0")?;
         db.prints("show max_slot_wal_keep_size", "-1")?;

@@ -21,6 +21,7 @@ mod dns;
 mod doctor;
 mod events;
 mod exec;
+mod external_volumes;
 mod findings;
 mod history;
 mod images;

@@ -54,6 +54,7 @@ pub async fn deploy(
     mut request: DeployStackRequest,
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run.take() {
+        super::external_volumes::check(control, &spec).await?;
         let spec = admit(control, spec)?;
         check_ports(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull, &request.built).await?;
@@ -146,6 +147,7 @@ async fn apply(
         principal.via = Via::Token;
     }
     check_ports(control, spec).await?;
+    super::external_volumes::check(control, spec).await?;
     let images = match request.source_run {
         0 => Resolved::new(control, spec, &request.pull, &[]).await?,
         _ => Resolved::of_commit(control, spec, &request.pull).await?,

@@ -42,6 +42,8 @@ pub struct RepositoryCheck {
     pub failure: String,
     /// The check has read all data, so no other kind can refute its failure.
     pub read_data: bool,
+    /// Size of the data that a passed check has downloaded and verified. Needs [`LEVEL_0_8`](super::LEVEL_0_8).
+    pub bytes_read: Option<u64>,
 }
 
 /// Credentials of a [`Repository`].

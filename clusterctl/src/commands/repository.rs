@@ -166,6 +166,8 @@ struct Row {
     /// End of the last check.
     checked_at: Option<i64>,
     check_failure: Option<String>,
+    /// Size of the data that the last check has verified, if it has passed.
+    check_bytes_read: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery_key: Option<String>,
 }
@@ -180,6 +182,7 @@ impl From<RepositoryRow> for Row {
             created_at: row.created_at,
             users: row.users,
             checked_at: row.checked.as_ref().map(|it| it.at),
+            check_bytes_read: row.checked.as_ref().and_then(|check| check.bytes_read),
             check_failure: row.checked.map(|it| it.failure).filter(|it| !it.is_empty()),
             recovery_key: None,
         }
@@ -217,12 +220,16 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 let checked = row
                     .checked_at
                     .map(|at| crate::time::ago(at, jiff::Timestamp::now()));
-                let failed = row.check_failure.as_ref().map_or("", |_| " (failed)");
+                let result = match (&row.check_failure, row.check_bytes_read) {
+                    (Some(_), _) => " (failed)".to_owned(),
+                    (None, Some(bytes)) => format!(" (read {})", output::bytes(bytes)),
+                    (None, None) => String::new(),
+                };
                 vec![
                     row.name.clone(),
                     row.place(),
                     users,
-                    checked.unwrap_or_default() + failed,
+                    checked.unwrap_or_default() + &result,
                 ]
             })
         }

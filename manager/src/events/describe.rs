@@ -57,7 +57,10 @@ fn describe(state: &State, change: &Event) -> Vec<ClusterEvent> {
         Event::Stack(name, old, new) => plain("stack", name, old.is_some(), new.is_some()),
         Event::Repository(name, Some(old), Some(new)) if old.checked != new.checked => {
             new.checked.as_ref().map(|check| ClusterEvent {
-                message: check.failure.clone(),
+                message: match check.bytes_read {
+                    Some(bytes) => format!("read {}", api::text::bytes(bytes)),
+                    None => check.failure.clone(),
+                },
                 ..named(
                     "repository",
                     name,

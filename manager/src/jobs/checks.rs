@@ -3,7 +3,7 @@
 use super::Work;
 use crate::leader::repositories::Session;
 use crate::leader::{Change, Leader};
-use api::model::{LEVEL_0_3, Repository, RepositoryCheck, Timestamp};
+use api::model::{LEVEL_0_3, LEVEL_0_8, Repository, RepositoryCheck, Timestamp};
 use api::proto::{CheckRequest, RepositoryReport};
 use api::state::{Event, Op, State};
 use api::text::printable;
@@ -99,6 +99,8 @@ pub(crate) async fn run_check(
     .await;
     let failure = result.as_ref().err().map(|it| printable(it.message()));
     let failure = failure.unwrap_or_default();
+    let checked = result.as_ref().ok().and_then(|report| report.checked);
+    let bytes_read = checked.map(|checked| checked.bytes_read);
     let note = |state: &State, at| {
         let ops = noted(
             state,
@@ -107,6 +109,7 @@ pub(crate) async fn run_check(
                 at,
                 failure: failure.clone(),
                 read_data,
+                bytes_read: bytes_read.filter(|_| state.level() >= LEVEL_0_8),
             },
         );
         Ok(Change::of(Vec::from_iter(ops)))

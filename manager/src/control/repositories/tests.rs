@@ -313,6 +313,7 @@ fn a_repository_is_checked_daily_and_only_a_full_check_refutes_another() {
         at: NOW,
         failure: failure.into(),
         read_data,
+        bytes_read: None,
     };
     for (failure, hours_to_next) in [("", 24), ("unreachable", 1)] {
         let repository = Repository {

@@ -104,6 +104,7 @@ pub(super) fn after_prune(
         at,
         failure: String::new(),
         read_data: true,
+        bytes_read: None,
     };
     let checked = noted(state, &request.name, passed).filter(|_| request.damaged);
     volumes.chain(checked).collect()

@@ -49,6 +49,8 @@ fn a_backup_has_the_data_and_a_restore_can_be_taken_back() {
         )?;
         node.prints("c status", "the check of repository spare has failed")?;
         node.prints(&cure("repository prune"), "Removed snapshot")?;
+        node.prints("c repository check spare", "found no errors")?;
+        node.prints("c repository ls", "(read ")?;
         node.ok("c repository check --read-data spare")?;
         let status = node.ok("c status")?;
         ensure!(!status.contains("repository prune"), "{status}");

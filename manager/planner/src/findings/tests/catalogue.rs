@@ -428,6 +428,7 @@ fn losses() -> Scenes {
                     at: NOW,
                     failure: "a pack is damaged".into(),
                     read_data: true,
+                    bytes_read: None,
                 });
             }),
         ),

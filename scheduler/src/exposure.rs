@@ -242,8 +242,8 @@ impl Widened<'_, '_> {
         }
         let loses_login =
             (old.basic_auth && !new.basic_auth) || (old.forward_auth && !new.forward_auth);
-        if self.now.route.is_some() {
-            return !new.allow.is_empty() && !loses_login;
+        if let Some(route) = self.now.route {
+            return route.public == Some(true) || (!new.allow.is_empty() && !loses_login);
         }
         let has_other_address = !new.host_ip.is_empty() && old.allow.is_empty() && !loses_login;
         !new.allow.is_empty() || has_other_address

@@ -1,7 +1,7 @@
 //! Asks the user when the leader doubts that a command takes the right copy of a volume. Without a terminal, the command
 //! fails with the leader's refusal, which has a command for each choice.
 
-use crate::terminal;
+use crate::{consent, terminal};
 use anyhow::{Context, Result, ensure};
 use api::model::DataCopy;
 use api::proto::RestoreVolumeRequest;
@@ -29,10 +29,11 @@ pub async fn choose<T>(
     mut request: RestoreVolumeRequest,
     call: impl AsyncFn(Request<RestoreVolumeRequest>) -> Result<Response<T>, Status>,
 ) -> Result<T> {
-    let copies = match call(InDoubt::Ask.request(request.clone())).await {
-        Ok(reply) => return Ok(reply.into_inner()),
-        Err(status) => explain(status)?,
-    };
+    let copies =
+        match consent::ask(async || call(InDoubt::Ask.request(request.clone())).await).await {
+            Ok(reply) => return Ok(reply.into_inner()),
+            Err(status) => explain(status)?,
+        };
     for (copy, number) in copies.iter().zip(1..) {
         eprintln!("  {number}  {}", copy.describe(rpc::now()));
     }
@@ -45,7 +46,8 @@ pub async fn choose<T>(
     let chosen = chosen.context("no copy was chosen, and nothing was changed")?;
     request.snapshot.clone_from(&chosen.id);
     request.at = request.at.or(chosen.until.map(|until| until.0));
-    Ok(call(Request::new(request)).await?.into_inner())
+    let reply = consent::ask(async || call(Request::new(request.clone())).await).await?;
+    Ok(reply.into_inner())
 }
 
 /// Makes a call that passes over copies of a volume. In doubt, the user answers `question` first, unless it `is_given`.
@@ -59,7 +61,7 @@ pub async fn confirm<R: Clone, T>(
     } else {
         InDoubt::Ask
     };
-    let copies = match call(first.request(request.clone())).await {
+    let copies = match consent::ask(async || call(first.request(request.clone())).await).await {
         Ok(reply) => return Ok(reply.into_inner()),
         Err(status) => explain(status)?,
     };
@@ -75,5 +77,7 @@ pub async fn confirm<R: Clone, T>(
         support::task::spawn_blocking(terminal::read_yes).await??,
         "nothing was changed"
     );
-    Ok(call(InDoubt::Continue.request(request)).await?.into_inner())
+    let reply =
+        consent::ask(async || call(InDoubt::Continue.request(request.clone())).await).await?;
+    Ok(reply.into_inner())
 }

@@ -117,12 +117,21 @@ pub fn summary(changes: &[StackChange]) -> String {
     }
     let restarts: u32 = changes.iter().map(|change| change.tasks_restarted).sum();
     format!(
-        "{} created, {} changed, {} removed, {} unchanged; {restarts} {} restart.",
+        "{}; {restarts} {} restart.",
+        counts(changes),
+        plural(restarts, "task would", "tasks would"),
+    )
+}
+
+/// Counts the objects by their action.
+#[must_use]
+pub fn counts(changes: &[StackChange]) -> String {
+    format!(
+        "{} created, {} changed, {} removed, {} unchanged",
         count(changes, Action::Created),
         count(changes, Action::Changed),
         count(changes, Action::Removed),
         count(changes, Action::Unchanged),
-        plural(restarts, "task would", "tasks would"),
     )
 }
 

@@ -254,7 +254,7 @@ async function openDialog(url) {
 // The server quotes the command, and knows the effect of the new value.
 async function refreshDialog(form) {
   const query = String(fieldsOf(form));
-  if (!form.checkValidity()) return;
+  if (form.querySelector(":invalid:not([name=accept])")) return;
   const { ok, markup } = await request(`action?${query}`);
   if (ok && form.isConnected && query === String(fieldsOf(form))) update(dialog, markup);
 }
@@ -273,7 +273,7 @@ async function submit(form, submitter) {
   outcome.replaceChildren(parse(markup));
   if (isDeploy) outcome.focus();
   // The plan may have changed.
-  else refreshDialog(form);
+  else if (!outcome.querySelector(".consent")) refreshDialog(form);
 }
 
 async function copy(button) {
@@ -296,7 +296,9 @@ function start() {
     else if (button?.hasAttribute("data-copy")) copy(button);
     else if (button?.hasAttribute("data-close")) dialog.close();
   });
-  document.addEventListener("input", ({ target: { form } }) => {
+  document.addEventListener("input", ({ target: { form, name } }) => {
+    // Consent is to the plan as it is shown.
+    if (name === "accept") return;
     clearTimeout(typing);
     if (keyOf(form) === "deploy") form.querySelector(".outcome").replaceChildren();
     else if (keyOf(form) === "log-search") typing = setTimeout(searchLog, TYPING_MS, form);

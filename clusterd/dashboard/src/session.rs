@@ -25,6 +25,8 @@ pub(crate) struct Signer {
     /// Absent for the daemon's own calls.
     principal: Option<Principal>,
     is_stale: bool,
+    /// Ids of the effects to which the user consents.
+    accepted: Vec<String>,
 }
 
 impl Interceptor for Signer {
@@ -33,6 +35,7 @@ impl Interceptor for Signer {
             let yes = MetadataValue::from_static("1");
             call.metadata_mut().insert(STALE_HEADER, yes);
         }
+        api::consent::accept(call.metadata_mut(), &self.accepted);
         match &self.principal {
             Some(principal) => principal.sign(call),
             None => Ok(call),
@@ -42,10 +45,14 @@ impl Interceptor for Signer {
 
 impl Dashboard {
     pub(crate) fn client(&self, principal: Option<Principal>, is_stale: bool) -> Client {
-        let signer = Signer {
+        self.signed_client(Signer {
             principal,
             is_stale,
-        };
+            accepted: Vec::new(),
+        })
+    }
+
+    fn signed_client(&self, signer: Signer) -> Client {
         ControlClient::new(InterceptedService::new(self.channel.clone(), signer))
             .max_decoding_message_size(MESSAGE_MAX)
     }
@@ -175,7 +182,16 @@ impl Session {
 
     /// Returns a client whose calls need the leader.
     pub fn write(&self) -> Client {
-        self.dashboard.client(Some(self.principal.clone()), false)
+        self.write_accepting(&[])
+    }
+
+    /// Like [`Self::write`], with the user's consent to the effects with these ids.
+    pub fn write_accepting(&self, ids: &[String]) -> Client {
+        self.dashboard.signed_client(Signer {
+            principal: Some(self.principal.clone()),
+            is_stale: false,
+            accepted: ids.to_vec(),
+        })
     }
 }
 

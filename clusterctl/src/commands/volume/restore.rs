@@ -185,6 +185,7 @@ fn show_plan(planned: &RestoreStatus, format: Format) -> Result<()> {
     }
     output::lines(&plan_text::restore(planned, jiff::Timestamp::now()))?;
     output::lines(&planned.notes)?;
+    crate::consent::show_planned(planned.question.as_ref());
     output::line("Nothing was restored.")
 }
 

@@ -1,6 +1,6 @@
 //! Deploy of a pasted Compose file. The first request returns the plan, and the second names that plan.
 
-use super::{pasted, plan};
+use super::{consent, pasted, plan};
 use crate::fields::{FORM_MAX, Fields};
 use crate::pages::{Address, Page};
 use crate::response::{self, Response};
@@ -44,7 +44,7 @@ pub(crate) fn page(session: &Session, address: &Address) -> Result<Markup, Statu
                 label { "Name of the stack" input name="stack" value=(address.name()) autocapitalize="none" autocomplete="off" placeholder="shop"; }
                 label { "Compose file" textarea name="file" rows="16" spellcheck="false" autocapitalize="none" wrap="off" placeholder=(EXAMPLE) required {} }
                 p.muted { "The file can't use other files or variables. Nothing changes before you confirm the plan." }
-                div.buttons { button.primary { "Show the plan" } }
+                div.buttons { button.primary formnovalidate { "Show the plan" } }
             } }
             div.outcome tabindex="-1" {}
         }
@@ -85,14 +85,15 @@ async fn plan_or_deploy(
     let mut planned = with_remarks(session.write().deploy_stack(request).await?);
     planned.hide_unchecked_values();
     let digest = response::digest(&(&spec.name, form.get("file"), plan::digest(&planned.changes)));
-    let command = parts::command(&text::command(&["deploy", "-c", "compose.yml", &spec.name]));
+    let line = text::command(&["deploy", "-c", "compose.yml", &spec.name]);
+    let command = parts::command(&line);
     if form.get("plan") != digest {
         return Ok(html! {
             @if !form.get("plan").is_empty() {
                 (parts::notice(Tone::Warn, "The file or the stack has changed since the plan. Nothing was deployed; this is the new plan."))
             }
             @for warning in warnings.iter().chain(&planned.notes) { (parts::notice(Tone::Warn, warning)) }
-            (plan_card(&planned.changes, &digest, &command))
+            (plan_card(&planned.changes, &consent::ask(planned.question.as_ref(), &[]), &digest, &command))
         });
     }
     let request = DeployStackRequest {
@@ -100,8 +101,22 @@ async fn plan_or_deploy(
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
-    let done = with_remarks(session.write().deploy_stack(request).await?);
-    Ok(deployed(&spec.name, &done, &command))
+    let accepted = consent::accepted(form);
+    match session
+        .write_accepting(&accepted)
+        .deploy_stack(request)
+        .await
+    {
+        Ok(done) => {
+            let command = consent::command(line, &accepted);
+            Ok(deployed(&spec.name, &with_remarks(done), &command))
+        }
+        Err(status) => {
+            let question = api::consent::question(&status).ok_or(status)?;
+            let effects = consent::ask(Some(&question), &accepted);
+            Ok(plan_card(&planned.changes, &effects, &digest, &command))
+        }
+    }
 }
 
 /// Returns a reply whose notes begin with its remarks about data.
@@ -113,14 +128,15 @@ fn with_remarks(response: tonic::Response<DeployStackReply>) -> DeployStackReply
     reply
 }
 
-fn plan_card(changes: &[StackChange], digest: &str, command: &Markup) -> Markup {
+fn plan_card(changes: &[StackChange], effects: &Markup, digest: &str, command: &Markup) -> Markup {
     let is_destructive = changes
         .iter()
         .any(|change| change.action() == Action::Removed || change.tasks_stopped > 0);
     let content = html! {
         div.body {
-            (view::plan::changes(changes))
+            (view::plan::changes(changes, &plan_text::summary(changes)))
             @if !plan_text::is_idle(changes) {
+                (effects)
                 (command)
                 div.buttons { button class=(if is_destructive { "danger" } else { "primary" }) name="plan" value=(digest) { "Deploy" } }
             }

@@ -1,7 +1,7 @@
 //! The dialog that precedes an action: its effect, the user's choice, and its command.
 
 use super::action::{Action, Verb};
-use super::plan;
+use super::{consent, plan};
 use crate::session::{Session, reason};
 use crate::view::parts::{self, Tone};
 use crate::view::{releases, text};
@@ -163,6 +163,7 @@ async fn release(session: &Session, action: &Action) -> Result<Question, Status>
 async fn drain(session: &Session, action: &Action) -> Result<Question, Status> {
     let request = PlanDrainRequest {
         node: action.name.clone(),
+        is_dry_run: true,
         ..PlanDrainRequest::default()
     };
     let plan = session.read().plan_drain(request).await?.into_inner();
@@ -172,6 +173,7 @@ async fn drain(session: &Session, action: &Action) -> Result<Question, Status> {
         @if !plan.volumes.is_empty() {
             p { "To keep their services running, first " a href="volumes" { "move these volumes" } ": " (plan.volumes.join(", ")) }
         }
+        (consent::ask(plan.question.as_ref(), &[]))
     };
     Ok(Question {
         label: "Drain",

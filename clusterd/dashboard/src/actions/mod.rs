@@ -2,6 +2,7 @@
 
 mod action;
 mod backups;
+mod consent;
 pub mod deploy;
 mod dialog;
 mod pasted;
@@ -12,7 +13,7 @@ pub(crate) use backups::Backups;
 
 use crate::fields::Fields;
 use crate::response::{self, Response};
-use crate::session::{Session, within};
+use crate::session::{Client, Session, within};
 use crate::view::parts::{self, Tone};
 use crate::view::text;
 use action::{Action, Verb};
@@ -33,14 +34,26 @@ pub(crate) async fn ask(session: &Session, query: &Fields) -> Result<Response, S
     Ok(response::html(StatusCode::OK, dialog))
 }
 
-/// Runs an action, and returns a message with its command.
+/// Runs an action, and returns a message with its command. If its effects lack consent, returns them for its dialog instead.
 pub(crate) async fn run(session: &Session, form: &Fields) -> Result<Response, Status> {
     let action = Action::parse(form)?;
     within(CALL_BOUND, check_plan(session, &action, form.get("plan"))).await?;
     let mut remarks = Vec::new();
-    let outcome = within(CALL_BOUND, call(session, &action, &mut remarks)).await?;
+    let accepted = consent::accepted(form);
+    let client = session.write_accepting(&accepted);
+    let outcome = match within(CALL_BOUND, call(session, client, &action, &mut remarks)).await {
+        Ok(outcome) => outcome,
+        Err(status) => {
+            let question = api::consent::question(&status).ok_or(status)?;
+            let effects = consent::ask(Some(&question), &accepted);
+            return Ok(response::html(StatusCode::CONFLICT, effects));
+        }
+    };
     let message = html! {
-    @for remark in &remarks { (parts::notice(Tone::Warn, remark)) } (parts::notice(Tone::Good, &outcome)) (parts::command(&action.command())) };
+        @for remark in &remarks { (parts::notice(Tone::Warn, remark)) }
+        (parts::notice(Tone::Good, &outcome))
+        (consent::command(action.command(), &accepted))
+    };
     Ok(response::html(StatusCode::OK, message))
 }
 
@@ -60,10 +73,11 @@ async fn check_plan(session: &Session, action: &Action, shown: &str) -> Result<(
 /// Returns the outcome, and adds the remarks of the reply.
 async fn call(
     session: &Session,
+    mut client: Client,
     action: &Action,
     remarks: &mut Vec<String>,
 ) -> Result<String, Status> {
-    let (mut client, name) = (session.write(), &action.name);
+    let name = &action.name;
     let availability = |availability: Availability| UpdateNodeRequest {
         node: name.clone(),
         availability: Some(availability.into()),

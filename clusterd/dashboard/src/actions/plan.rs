@@ -2,14 +2,18 @@
 //! what the user has seen, or nothing.
 
 use super::action::{Action, Verb};
+use super::consent;
 use crate::response;
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::plan;
 use api::model::{Feature, Message};
 use api::plan_text;
-use api::proto::{GetStatusRequest, RestoreVolumeRequest, RollbackStackRequest, StackChange};
-use api::wire::Marked;
+use api::proto::{
+    DeployStackReply, GetStatusRequest, RestoreVolumeRequest, RollbackStackRequest, StackChange,
+    stack_change,
+};
+use api::wire::{Marked, StackObject};
 use maud::{Markup, html};
 use tonic::Status;
 
@@ -45,12 +49,44 @@ async fn of_rollback(session: &Session, action: &Action) -> Result<Plan, Status>
     };
     let (headers, mut planned, _) = session.write().rollback_stack(request).await?.into_parts();
     planned.hide_unchecked_values();
+    let summary = if planned.changes.is_empty() {
+        planned.changes = names_only(&planned);
+        format!("{}.", plan_text::counts(&planned.changes))
+    } else {
+        plan_text::summary(&planned.changes)
+    };
     let mut remarks = rpc::remarks::read(&headers);
     remarks.extend(planned.remarks());
     Ok(Plan {
-        text: html! { (plan::changes(&planned.changes)) (notes(&remarks)) },
+        text: html! {
+            (plan::changes(&planned.changes, &summary))
+            (notes(&remarks))
+            (consent::ask(planned.question.as_ref(), &[]))
+        },
         digest: digest(&planned.changes),
     })
+}
+
+/// Returns the changes without their settings and tasks, which the leader withholds from operators.
+fn names_only(planned: &DeployStackReply) -> Vec<StackChange> {
+    let mut changes = Vec::new();
+    for (action, objects) in [
+        (stack_change::Action::Created, &planned.created),
+        (stack_change::Action::Changed, &planned.updated),
+        (stack_change::Action::Removed, &planned.removed),
+        (stack_change::Action::Unchanged, &planned.unchanged),
+    ] {
+        for text in objects {
+            let StackObject { kind, name } = StackObject::from_wire(text);
+            changes.push(StackChange {
+                kind: kind.into(),
+                name: name.into(),
+                action: action.into(),
+                ..StackChange::default()
+            });
+        }
+    }
+    changes
 }
 
 async fn of_restore(session: &Session, action: &Action) -> Result<Plan, Status> {
@@ -70,6 +106,7 @@ async fn of_restore(session: &Session, action: &Action) -> Result<Plan, Status> 
         text: html! {
             @for line in plan_text::restore(&planned, jiff::Timestamp::now()) { p { (line) } }
             (notes(&remarks))
+            (consent::ask(planned.question.as_ref(), &[]))
         },
         digest: response::digest(&(&action.value, snapshot, &planned.volumes, &planned.node)),
     })

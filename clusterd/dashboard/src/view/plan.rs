@@ -6,12 +6,12 @@ use api::proto::StackChange;
 use api::proto::stack_change::Action;
 use maud::{Markup, html};
 
-/// Returns the changes as a diff, with their summary.
-pub fn changes(changes: &[StackChange]) -> Markup {
+/// Returns the changes as a diff, above their summary.
+pub fn changes(changes: &[StackChange], summary: &str) -> Markup {
     html! {
         div.plan {
             @for line in plan_text::brief_diff(changes) { (row(&line)) }
-            p { (plan_text::summary(changes)) }
+            p { (summary) }
         }
     }
 }

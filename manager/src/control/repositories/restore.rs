@@ -132,7 +132,7 @@ async fn begin(
     plan: impl Fn(&State) -> Result<Planned, Refusal> + Send + Sync,
 ) -> Result<RestoreStatus, Status> {
     let name = filled_volume(request);
-    let build = |state: &State, now| {
+    let build = |state: &State, _| {
         let Planned { mut ops, notes } = plan(state)?;
         let mut observed = observe(state);
         for op in &ops {
@@ -147,14 +147,13 @@ async fn begin(
             .get(name)
             .and_then(|volume| volume.restoring());
         let restore = restore.ok_or_else(|| not_restored(name))?;
-        let answer = RestoreStatus {
+        let mut answer = RestoreStatus {
             notes: notes.wire_text(),
             notes_marks: notes.wire_marks(),
             ..status_of(control, state, &observed, restore)
         };
         if request.dry_run {
-            control.admit_change(state, &mut ops, now)?;
-            ops.clear();
+            answer.question = control.preview(state, std::mem::take(&mut ops))?;
         }
         Ok(Change { ops, answer })
     };
@@ -224,6 +223,7 @@ fn status_of(
         node: node.map_or_else(|| last.to.to_string(), |node| lookup::name(node)),
         services: services.into_iter().collect(),
         progress: Some(report),
+        question: None,
         trouble: wait.map_or(trouble, |wait| wait.to_string()),
         notes: notes.wire_text(),
         notes_marks: notes.wire_marks(),

@@ -196,6 +196,53 @@ fn a_stack_is_rolled_back_to_a_named_release(
     manager.prints_soon("c exec r_app env", "V=1")
 }
 
+/// Accepts the effect that a form lists. Before that, the form can't be sent.
+fn accept(browser: &mut Browser, form: &str, effect: &str) -> Result<()> {
+    browser.shows(&format!("{form} .consent"), effect)?;
+    browser.until(&format!("!$('{form}').checkValidity()"))?;
+    fits_a_phone(browser)?;
+    browser
+        .eval(&format!("$('{form} [name=accept]').click()"))
+        .map(drop)
+}
+
+fn effects_are_accepted_in_their_form(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
+    let settings = "image: 'busybox:1', command: sleep 100000, stop_signal: SIGKILL, deploy: {update_config: {monitor: 1ms}, placement: {constraints: [node.role==manager]}}";
+    manager.write(&format!(
+        "services: {{app: {{{settings}, volumes: ['a:/data']}}}}\nvolumes: {{a: }}"
+    ))?;
+    manager.ok("c deploy e; c exec e_app touch /data/a")?;
+
+    browser.open("deploy?name=e")?;
+    let file = format!(
+        "services: {{app: {{{settings}, volumes: ['b:/data']}}, extra: {{{settings}}}}}\nvolumes: {{b: }}"
+    );
+    browser.fill("[name=file]", &file)?;
+    browser.click("#deploy", "Show the plan")?;
+    accept(browser, "#deploy", "leave-data:e_a")?;
+    browser.click("#plan", "Deploy")?;
+    browser.shows("#deployed", "--accept leave-data:e_a")?;
+    manager.prints_soon(
+        "c exec e_app sh -c 'test ! -e /data/a && touch /data/b'",
+        "",
+    )?;
+
+    browser.open("stack?name=e")?;
+    browser.click("#heading", "Roll back to release 1")?;
+    browser.shows("dialog #plan", "- service e_extra")?;
+    browser.shows("dialog .consent", "leave-data:e_b")?;
+
+    // This dialog has no plan, so the effect comes with the refusal.
+    browser.open("service?name=e_app")?;
+    browser.click("#heading", "Roll back")?;
+    browser.click("dialog", "Roll back")?;
+    accept(browser, "dialog form", "leave-data:e_b")?;
+    browser.click("dialog", "Roll back")?;
+    browser.shows("#toasts", "--accept leave-data:e_b")?;
+    manager.prints_soon("c exec e_app ls /data/a", "/data/a")?;
+    manager.ok("c stack rm e").map(drop)
+}
+
 fn a_failing_release_shows_its_reason_and_output(
     manager: Shell<'_>,
     browser: &mut Browser,
@@ -324,6 +371,7 @@ fn the_link_opens_a_live_dashboard_once() {
         a_failing_release_shows_its_reason_and_output(manager, &mut browser)?;
         a_backup_outlives_its_page(manager, &mut browser)?;
         a_restore_shows_its_plan_first(manager, &mut browser)?;
+        effects_are_accepted_in_their_form(manager, &mut browser)?;
         charts_show_requests_and_the_node_its_disk(manager, &mut browser)?;
         tasks_move_on_the_screen(lab, &mut browser)?;
         ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);

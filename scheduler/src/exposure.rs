@@ -1,5 +1,6 @@
 //! Compares the clients that published ports and routes admit before and after a change.
 
+use crate::access_rules::Sites;
 use api::model::{
     ClientLimits, DataChange, DataChangeKind, NetworkMode, Protocol, Route, ServiceId, ServiceSpec,
     Timestamp,
@@ -48,7 +49,12 @@ struct Listener<'a> {
     limits: ClientLimits,
 }
 
-fn listeners(service: ServiceId, spec: &ServiceSpec) -> impl Iterator<Item = Listener<'_>> {
+/// Returns the ports and routes of a service. A route has the limits that it inherits from `sites`, too.
+fn listeners<'a>(
+    service: ServiceId,
+    spec: &'a ServiceSpec,
+    sites: &Sites<'_>,
+) -> Vec<Listener<'a>> {
     let ports = spec.published().map(move |(port, allow)| Listener {
         name: format!("port {}/{}", port.published, port.protocol.as_str()),
         route: None,
@@ -61,19 +67,60 @@ fn listeners(service: ServiceId, spec: &ServiceSpec) -> impl Iterator<Item = Lis
             ..ClientLimits::default()
         },
     });
-    ports.chain(spec.routes.iter().map(move |route| Listener {
+    let routes = spec.routes.iter().map(|route| Listener {
         name: route.url(),
         route: Some(route),
         published: None,
         service,
         target: (Protocol::Tcp, route.port),
-        limits: ClientLimits {
-            allow: route.allow.clone(),
-            basic_auth: route.basic_auth.is_some(),
-            forward_auth: route.forward_auth.is_some(),
-            host_ip: String::new(),
-        },
-    }))
+        limits: limits_of(&sites.in_force(route)),
+    });
+    ports.chain(routes).collect()
+}
+
+fn limits_of(route: &Route) -> ClientLimits {
+    ClientLimits {
+        allow: route.allow.clone(),
+        basic_auth: route.basic_auth.is_some(),
+        forward_auth: route.forward_auth.is_some(),
+        host_ip: String::new(),
+    }
+}
+
+/// The routes of the cluster before and after a change. Both are empty if no changed service has a route.
+#[derive(Default)]
+struct SiteChange<'a> {
+    old: Sites<'a>,
+    new: Sites<'a>,
+    /// Unchanged services whose paths inherit other limits afterwards.
+    heirs: BTreeMap<ServiceId, Option<&'a ServiceSpec>>,
+}
+
+impl<'a> SiteChange<'a> {
+    fn of(state: &'a State, next: &BTreeMap<ServiceId, Option<&'a ServiceSpec>>) -> Self {
+        let present = next.keys().filter_map(|id| state.services().get(id));
+        let wanted = next.values().flatten().flat_map(|spec| &spec.routes);
+        let mut changed = present
+            .flat_map(|service| &service.spec.routes)
+            .chain(wanted.clone());
+        if changed.next().is_none() {
+            return Self::default();
+        }
+        let mut staying: Vec<_> = state.routes().collect();
+        let old: Sites<'_> = staying.iter().map(|(route, _)| *route).collect();
+        staying.retain(|(_, owner)| owner.is_none_or(|owner| !next.contains_key(&owner.id)));
+        let new: Sites<'_> = staying
+            .iter()
+            .map(|(route, _)| *route)
+            .chain(wanted)
+            .collect();
+        let heirs = staying
+            .iter()
+            .filter(|(route, _)| route.inherits() && old.in_force(route) != new.in_force(route))
+            .filter_map(|(_, owner)| owner.map(|owner| (owner.id, Some(&owner.spec))))
+            .collect();
+        Self { old, new, heirs }
+    }
 }
 
 impl Listener<'_> {
@@ -136,10 +183,14 @@ pub fn opened(
     at: Timestamp,
 ) -> Vec<Opening> {
     let (mut old, mut new) = (Vec::new(), Vec::new());
-    for (&id, spec) in next {
+    let sites = SiteChange::of(state, next);
+    let mut next = next.clone();
+    next.extend(&sites.heirs);
+    for (&id, spec) in &next {
         let service = state.services().get(&id);
-        let [mut present, wanted] = [service.map(|service| &service.spec), *spec]
-            .map(|spec| Vec::from_iter(spec.into_iter().flat_map(|spec| listeners(id, spec))));
+        let mut present =
+            service.map_or_default(|service| listeners(id, &service.spec, &sites.old));
+        let wanted = spec.map_or_default(|spec| listeners(id, spec, &sites.new));
         if present == wanted {
             continue;
         }
@@ -157,7 +208,9 @@ pub fn opened(
         // A release that has not worked may have dropped some.
         let worked =
             service.and_then(|service| state.worked_release(service)?.service(&service.spec.name));
-        let earlier = worked.into_iter().flat_map(|spec| listeners(id, spec));
+        let earlier = worked
+            .into_iter()
+            .flat_map(|spec| listeners(id, spec, &sites.old));
         old.extend(earlier.filter(|earlier| present.iter().all(|own| own.name != earlier.name)));
         // On the node's own network, each port of the container is open.
         let on_host = present.iter().filter(|_| spec.is_some_and(is_on_host));
@@ -321,8 +374,9 @@ fn under_new_hosts(
 }
 
 /// Returns true while a port or a route admits more clients than before a change.
-pub(crate) fn is_open(spec: &ServiceSpec, change: &DataChange) -> bool {
-    let all = Vec::from_iter(listeners(change.service, spec));
+pub(crate) fn is_open(state: &State, spec: &ServiceSpec, change: &DataChange) -> bool {
+    let sites: Sites<'_> = state.routes().map(|(route, _)| route).collect();
+    let all = listeners(change.service, spec, &sites);
     let route = api::syntax::route::url(&change.data).ok();
     let now = serving(&all, &change.data, route.as_ref());
     is_on_host(spec)

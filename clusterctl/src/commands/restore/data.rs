@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::commands::volume::restore::{outcome, until_ended};
+use crate::consent;
 use crate::follow;
 use crate::output;
 use anyhow::{Result, bail};
@@ -47,7 +48,8 @@ async fn rounds(client: &Client, start_empty: Vec<String>) -> Result<Vec<String>
     };
     let mut left = Vec::new();
     loop {
-        let remaining = client.uploads().resume_restore(request.clone()).await?;
+        let remaining =
+            consent::ask(async || client.uploads().resume_restore(request.clone()).await).await?;
         let remaining = remaining.into_inner();
         request.start_empty.clear();
         if remaining.running.is_empty() {

@@ -144,6 +144,25 @@ fn a_limit_that_vanishes_needs_consent_and_one_that_the_file_widens_does_not() {
 }
 
 #[test]
+fn a_path_that_loses_the_limits_of_its_site_needs_consent() {
+    let path = |keys: &str| {
+        let routes = format!("x-routes: [{{url: 'http://shop.test/api', port: 80, {keys}}}]");
+        testing::web_stack("api", &routes, "")
+    };
+    let mut cluster = Cluster::new();
+    cluster.deploy(&web(PRIVATE_ROUTE));
+    cluster.deploy(&path("allow: [192.0.2.0/24]"));
+    assert_eq!(cluster.deploy(&path("")), NONE);
+    assert_eq!(
+        cluster.deploy(&web("user: ann")),
+        ["open:http://shop.test/api"]
+    );
+
+    cluster.deploy(&web(PRIVATE_ROUTE));
+    assert_eq!(cluster.deploy(&path("public: true")), NONE);
+}
+
+#[test]
 fn a_port_that_bypasses_the_limits_of_a_route_needs_consent() {
     for (ports, expected) in [
         ("'18000:80'", &["open:18000/tcp"][..]),

@@ -74,7 +74,7 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
             unnamed::declared(&service.spec.template.container).contains(change.path.as_str())
         }),
         Kind::Opened => {
-            service.is_some_and(|service| crate::exposure::is_open(&service.spec, change))
+            service.is_some_and(|service| crate::exposure::is_open(state, &service.spec, change))
         }
         Kind::NoBackup => written.is_some_and(|it| it.backup.is_none() && !it.is_waived),
         Kind::NoArchive => written.is_some_and(|data| !data.is_archived && !data.is_waived),

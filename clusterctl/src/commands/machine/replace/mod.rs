@@ -13,6 +13,7 @@ use super::{accounts, board, cluster, init, parse_host, rm};
 use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::commands::{Errors, volume};
+use crate::consent;
 use crate::contexts::Target;
 use crate::output::{Format, FormatArg};
 use crate::ssh::Destination;
@@ -379,10 +380,9 @@ async fn continue_volumes(
             Source::Dump { .. } | Source::Unused => continue,
         };
         if cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
-            let outcome = manager
-                .session
-                .follow_clusterctl(command.line().trim_start_matches("clusterctl "), None)
-                .await;
+            let words =
+                command.line().trim_start_matches("clusterctl ").to_owned() + &consent::options();
+            let outcome = manager.session.follow_clusterctl(&words, None).await;
             if outcome.is_err() && cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
                 errors.add(outcome.context(command));
             }

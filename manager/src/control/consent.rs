@@ -109,9 +109,9 @@ impl Control {
         if sources.is_empty() {
             return control;
         }
-        let nodes = state.nodes().values();
-        let calls = nodes.clone().map(|node| self.find_writers(node, &sources));
-        for (node, found) in nodes.zip(join_all(calls).await) {
+        let nodes: Vec<_> = state.nodes().values().collect();
+        let calls = nodes.iter().map(|node| self.find_writers(node, &sources));
+        for (node, found) in nodes.iter().zip(join_all(calls).await) {
             let effects = found
                 .iter()
                 .filter_map(|writer| writers::of_container(specs, node, writer));

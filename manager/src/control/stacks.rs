@@ -54,9 +54,9 @@ pub async fn deploy(
     mut request: DeployStackRequest,
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run.take() {
-        super::external_volumes::check(control, &spec).await?;
         let spec = admit(control, spec)?;
         check_ports(control, &spec).await?;
+        super::external_volumes::check(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull, &request.built).await?;
         let site = crate::leader::site::measure_for_plan(control, &spec.name).await;
         let specs: Vec<_> = spec.deployed_specs().collect();

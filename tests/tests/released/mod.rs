@@ -232,6 +232,11 @@ fn run_all() -> Result<Outcomes> {
     for (number, command) in COMMANDS.iter().enumerate() {
         let (node, words) = command.split_once(": ").context("no node")?;
         let words = words
+            // The releases up to 0.7.0 were recorded with open workers, which was their default.
+            .replace(
+                "init --advertise-addr",
+                "init --workers open --advertise-addr",
+            )
             .replace("@TOKEN", &token)
             .replace("@ADDRESS", &first.address().to_string())
             .replace("@IMAGE", &image.display().to_string());

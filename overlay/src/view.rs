@@ -48,6 +48,8 @@ pub struct Guards {
     pub closed_subnets: Vec<Ipv4Net>,
     /// Limits of published ports.
     pub ports: Vec<PortGuard>,
+    /// No task can open connections to the outside, whatever its networks.
+    pub is_isolated: bool,
 }
 
 /// The clients of a published port.

@@ -243,6 +243,7 @@ fn guards(guards: &proto::Guards) -> overlay::Guards {
             .flat_map(|it| it.parse())
             .collect(),
         ports: ports.collect(),
+        is_isolated: guards.is_isolated,
     }
 }
 

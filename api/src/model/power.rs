@@ -4,8 +4,8 @@
 //! only the service, or that `planner::sources::limits` checks the object which it names.
 
 use super::{
-    ContainerSpec, HTTP_PORT, HTTPS_PORT, HostNamespaces, Mount, MountOptions, NetworkMode,
-    Resources, SecurityOptions, ServiceSpec, TaskTemplate,
+    ContainerSpec, HTTP_PORT, HTTPS_PORT, HostNamespaces, LogSettings, Mount, MountOptions,
+    NetworkMode, Resources, SecurityOptions, ServiceSpec, TaskTemplate,
 };
 
 /// Log drivers that connect to nothing but the node's journal.
@@ -21,6 +21,14 @@ enum Reach {
 
 /// A setting: whether it is used, its reach, and the predicate of a sentence about the task.
 type Class = (bool, Reach, &'static str);
+
+impl LogSettings {
+    /// Returns true if the driver sends no logs to a server.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        LOCAL_LOGS.contains(&self.driver.as_str())
+    }
+}
 
 impl TaskTemplate {
     /// Returns the first setting that gives power over the node, as the predicate of a sentence about the task.
@@ -64,7 +72,7 @@ impl TaskTemplate {
             (matches!(network_mode, NetworkMode::Service(_)), Node, "shares the network of another service"),
             (pid_service.is_some() || ipc_service.is_some(), Node, "shares a namespace with another service"),
             (has_own_profile, Node, "has its own `security_opt`"),
-            (!LOCAL_LOGS.contains(&&*logging.driver), Others, "lets its node send logs"),
+            (!logging.is_local(), Others, "lets its node send logs"),
             (cgroup_parent.is_some(), Others, "chooses its cgroup"),
             (evades_killer, Others, "evades the OOM killer"),
         ];

@@ -133,9 +133,10 @@ impl Source {
             }
         }
         if self.is_rehearsal {
-            for name in restored.rehearse(rpc::now())? {
+            for service in restored.rehearse(rpc::now())? {
                 let text = format!(
-                    "leaving out service {name}: it would write to the real cluster's network storage"
+                    "leaving out service {}: it {}",
+                    service.name, service.reason
                 );
                 say(steps, &text).await;
             }

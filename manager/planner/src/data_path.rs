@@ -1,7 +1,8 @@
 //! Refusals of nodes that would not use the cluster's settings of the data path. Pure.
 
 use api::model::{
-    ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, NodeDescription, data_path_port,
+    ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, LEVEL_0_5, LEVEL_0_8, NodeDescription,
+    data_path_port,
 };
 use api::state::State;
 use api::status::refusal;
@@ -23,8 +24,18 @@ pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
     )))
 }
 
-/// Returns the refusal of a joining node whose release would send plain traffic, or open a port with `x-allow` to everyone.
+/// Returns the refusal of a joining node whose release would send plain traffic, open a port with `x-allow` to everyone, or let the
+/// tasks of a rehearsal connect to the outside.
 pub fn refuse_unguarded(state: &State, level: u32) -> Option<Status> {
+    if level < LEVEL_0_8
+        && state
+            .cluster()
+            .is_some_and(|cluster| cluster.recovery.is_rehearsal)
+    {
+        return Some(Status::failed_precondition(
+            "the cluster is a rehearsal, which this machine's clusterd can't isolate; upgrade it, then join again",
+        ));
+    }
     let mut services = state.services().values();
     (level < LEVEL_0_4 && services.any(|it| !it.spec.port_access.is_empty())).then(|| {
         Status::failed_precondition("a published port has x-allow, which this machine's clusterd would ignore; upgrade it, then join again")

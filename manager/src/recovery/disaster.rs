@@ -1,6 +1,7 @@
 //! Turns a restored state into that of a cluster whose machines are gone: the workers that don't answer are given up, and
 //! each volume with a backup waits for its data.
 
+use super::rehearsal::{self, LeftOut};
 use super::{RecoverError, Restored, alone, is_there};
 use api::model::{
     AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, StackClone,
@@ -14,7 +15,7 @@ use planner::refusal::Refusal;
 use planner::repositories::generation;
 use raft_store::recover::NewStore;
 use scheduler::volumes::backups::{current_copies, writers};
-use scheduler::volumes::{observe, plugin_of, policies, put, writes_remotely};
+use scheduler::volumes::{observe, plugin_of, policies, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -188,23 +189,28 @@ impl Restored {
     }
 
     /// Cuts the cluster off from the original, which still runs: it calls none of its machines, saves no scheduled backups,
-    /// and sends no alerts. Removes the services that would write to its network storage, and returns their names. Call it
-    /// after [`Self::await_data`].
+    /// sends no alerts, and its tasks can't connect to the outside. Removes the services that can't be isolated, and returns
+    /// them. Call it after [`Self::await_data`].
     ///
     /// # Errors
     /// If the state refuses a change.
-    pub fn rehearse(&mut self, at: Timestamp) -> Result<Vec<String>, RecoverError> {
-        let services = self.fresh.tables.services.iter();
-        let (mut ops, names): (Vec<_>, Vec<_>) = (services.filter(|it| writes_remotely(it)))
-            .map(|it| (Op::RemoveService(it.id), it.spec.name.clone()))
-            .unzip();
+    pub fn rehearse(&mut self, at: Timestamp) -> Result<Vec<LeftOut>, RecoverError> {
+        let left_out = rehearsal::left_out(&self.state());
+        let mut ops: Vec<Op> = left_out
+            .iter()
+            .map(|service| Op::RemoveService(service.id))
+            .collect();
         ops.extend(self.former_nodes().into_iter().map(Op::RemoveNode));
         self.apply(ops, at)?;
         let tables = &mut self.fresh.tables;
         if let Some(cluster) = &mut tables.cluster {
             let recovery = &mut Arc::make_mut(cluster).recovery;
+            recovery.is_rehearsal = true;
             recovery.former.clear();
             (recovery.schedule, recovery.failure) = (None, None);
+        }
+        for service in &mut tables.services {
+            rehearsal::keep_logs_local(Arc::make_mut(service));
         }
         for stack in &mut tables.stacks {
             let stack = Arc::make_mut(stack);
@@ -222,7 +228,7 @@ impl Restored {
             RecordKind::RemovedStack,
         ];
         (tables.records).retain(|record| !outward.contains(&record.body.kind()));
-        Ok(names)
+        Ok(left_out)
     }
 
     fn apply(&mut self, ops: Vec<Op>, at: Timestamp) -> Result<(), RecoverError> {

@@ -6,8 +6,10 @@
 //! the nodes.
 
 pub(crate) mod disaster;
+mod rehearsal;
 mod restore;
 
+pub use rehearsal::LeftOut;
 pub use restore::{Host, Restored};
 
 use crate::backup;

@@ -290,9 +290,12 @@ pub fn desired<'a>(
     state
 }
 
-/// Returns true if the task has networks and all of them are internal, which means no way to the outside.
+/// Returns true if the task has no way to the outside: the cluster is isolated, or the task has networks and all are internal.
 #[must_use]
 pub fn is_internal(view: &View, task: &TaskNet) -> bool {
+    if view.guards.is_isolated {
+        return true;
+    }
     let is_internal = |id| {
         view.networks
             .get(id)

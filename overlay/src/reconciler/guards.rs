@@ -24,6 +24,7 @@ impl State {
         let guards = Guards {
             closed_subnets: self.view.guards.closed_subnets.clone(),
             ports: ports.cloned().collect(),
+            is_isolated: self.view.guards.is_isolated,
         };
         let wanted = guard_tables(&guards);
         self.port_guards = guards.ports;

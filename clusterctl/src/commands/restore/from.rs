@@ -76,7 +76,7 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
         true => {
             format!(
                 "This is a rehearsal: the cluster calls no former machine, sends no alerts and saves no scheduled backups. Its \
-                 services and scheduled jobs run with the real secrets. End it with {}.",
+                 services and scheduled jobs can't connect to the outside. End it with {}.",
                 Command::leave_force()
             )
         }

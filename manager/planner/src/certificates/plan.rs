@@ -94,6 +94,15 @@ pub fn outlook(state: &State, host: &str, now: Timestamp) -> Outlook {
         order_at: None,
         problem: Some(Problem::new(cause, cure)),
     };
+    if state
+        .cluster()
+        .is_some_and(|cluster| cluster.recovery.is_rehearsal)
+    {
+        return blocked(
+            "a rehearsal orders no certificates",
+            advice!("when you have finished, end it with {command}" => leave_force()),
+        );
+    }
     if host.starts_with("*.") && state.records::<DnsZone>().next().is_none() {
         return blocked(
             "a CA can't validate a wildcard over HTTP",

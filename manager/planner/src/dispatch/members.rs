@@ -75,6 +75,9 @@ fn guards(state: &State) -> Option<Guards> {
     Some(Guards {
         closed_subnets,
         ports,
+        is_isolated: state
+            .cluster()
+            .is_some_and(|cluster| cluster.recovery.is_rehearsal),
     })
     .filter(|it| *it != Guards::default())
 }

@@ -45,6 +45,7 @@ mod power;
 mod progress;
 mod proven;
 
+mod hidden_settings;
 mod record;
 mod recovery;
 mod release;
@@ -115,6 +116,7 @@ pub use progress::*;
 pub use proven::*;
 pub use stack_clone::*;
 
+pub use hidden_settings::{compose_key, is_hidden};
 pub use record::*;
 pub use recovery::*;
 pub use release::*;

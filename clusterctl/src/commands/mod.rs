@@ -20,6 +20,7 @@ pub mod events;
 pub mod exec;
 pub mod filter;
 mod folder;
+mod hidden;
 pub mod image;
 pub mod init;
 pub mod join;

@@ -11,6 +11,7 @@ mod settings;
 
 pub use change::{restart_and_wait, restart_if_running};
 
+use super::hidden::{self, ShowValuesArg};
 use super::rows::{ServiceRow, convert_rows};
 use super::{Errors, logs, tasks, wait};
 use crate::client::Client;
@@ -47,6 +48,8 @@ Examples:
     Ls {
         #[command(flatten)]
         format: FormatArg,
+        #[command(flatten)]
+        values: ShowValuesArg,
         /// Only display ids
         #[arg(short, long)]
         quiet: bool,
@@ -124,8 +127,19 @@ fn parse_scale(text: &str) -> Result<(String, u32)> {
 
 pub async fn run(client: &Client, args: Args) -> Result<u8> {
     let done = match args.command {
-        Command::Ls { format, quiet } => {
-            ls(client, ListServicesRequest::default(), format.format, quiet).await
+        Command::Ls {
+            format,
+            values,
+            quiet,
+        } => {
+            ls(
+                client,
+                ListServicesRequest::default(),
+                format.format,
+                values,
+                quiet,
+            )
+            .await
         }
         Command::Create(args) => change::create(client, *args).await,
         Command::Update(args) => change::update(client, *args).await,
@@ -236,6 +250,7 @@ pub async fn ls(
     client: &Client,
     filter: ListServicesRequest,
     format: Format,
+    values: ShowValuesArg,
     quiet: bool,
 ) -> Result<()> {
     const HEALTH_COLUMN: usize = 4;
@@ -250,6 +265,10 @@ pub async fn ls(
     rows.sort_by(|a, b| a.service.spec.name.cmp(&b.service.spec.name));
     if quiet {
         return rows.iter().try_for_each(|row| output::line(row.service.id));
+    }
+    if format == Format::Json && !values.show_values {
+        let rows: Result<Vec<_>> = rows.iter().map(hidden::service).collect();
+        return output::json(&rows?);
     }
     let mut header = vec![
         "ID", "NAME", "MODE", "REPLICAS", "IMAGE", "NETWORKS", "PORTS",

@@ -10,6 +10,7 @@ mod rollback;
 pub mod source;
 
 use super::folder::StackArg;
+use super::hidden::ShowValuesArg;
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
 use crate::client::Client;
@@ -42,6 +43,8 @@ Examples:
     Ls {
         #[command(flatten)]
         format: FormatArg,
+        #[command(flatten)]
+        values: ShowValuesArg,
         /// Only display names
         #[arg(short, long)]
         quiet: bool,
@@ -74,6 +77,8 @@ Examples:
     Services {
         #[command(flatten)]
         format: FormatArg,
+        #[command(flatten)]
+        values: ShowValuesArg,
         #[command(flatten)]
         stack: StackArg,
     },
@@ -117,7 +122,11 @@ impl Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Deploy(args) => deploy::run(client, args).await,
-        Command::Ls { format, quiet } => ls::run(client, format.format, quiet).await,
+        Command::Ls {
+            format,
+            values,
+            quiet,
+        } => ls::run(client, format.format, values, quiet).await,
         Command::Stop(args) => lifecycle::stop(client, args).await,
         Command::Start(args) => lifecycle::start(client, args).await,
         Command::Ps { listing, stack } => {
@@ -136,7 +145,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Clone(args) => clone::run(client, args).await,
         Command::Link(args) => link::run(client, args).await,
         Command::Source(command) => source::run(client, command).await,
-        Command::Services { format, stack } => {
+        Command::Services {
+            format,
+            values,
+            stack,
+        } => {
             let stack = stack.name()?;
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {
@@ -144,7 +157,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 with_leaving: true,
                 ..ListServicesRequest::default()
             };
-            service::ls(client, filter, format.format, false).await
+            service::ls(client, filter, format.format, values, false).await
         }
         Command::Rm { detach, stacks } => {
             let (mut errors, mut removed, mut tasks) = (Errors::default(), Vec::new(), Vec::new());

@@ -61,6 +61,8 @@ Examples:
     Ls {
         #[command(flatten)]
         format: FormatArg,
+        #[command(flatten)]
+        values: super::hidden::ShowValuesArg,
         /// Only display names
         #[arg(short, long)]
         quiet: bool,
@@ -147,6 +149,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Ls {
             format,
+            values,
             quiet,
             size,
             bin,
@@ -172,6 +175,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .await?;
             rows.retain(|row| row.matches(&filters));
             warn(&silent);
+            if !values.show_values {
+                // The options of a share may have its password.
+                let copies = rows.iter_mut().flat_map(|row| &mut row.nodes);
+                for value in copies.flat_map(|copy| copy.options.values_mut()) {
+                    api::model::HIDDEN.clone_into(value);
+                }
+            }
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }

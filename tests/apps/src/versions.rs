@@ -48,7 +48,7 @@ impl Config {
 /// Returns the versions of the running containers, and those that scheduled jobs will run next.
 pub fn read(server: &Server) -> Result<BTreeSet<Version>> {
     let mut versions = of_containers(server)?;
-    for service in server.json::<Vec<Value>>("service ls --format json")? {
+    for service in server.json::<Vec<Value>>("service ls --format json --show-values")? {
         if !service["spec"]["schedule"].is_null() {
             let job = of_spec(&service["spec"])?;
             versions.retain(|version| version.service != job.service);

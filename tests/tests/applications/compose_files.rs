@@ -198,7 +198,7 @@ mod long {
     use cluster_tests::shell::Shell;
 
     /// Prints the services of `$S`, without the places of relative paths on the nodes, and the count of restarts that these cause.
-    const SERVICES: &str = r#"c stack services --format json $S | jq -S 'map(.spec) | sort_by(.name) | map(del(.template.force) | .template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;
+    const SERVICES: &str = r#"c stack services --format json --show-values $S | jq -S 'map(.spec) | sort_by(.name) | map(del(.template.force) | .template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;
     /// Reasons for which a commit fails where a deploy by hand warns.
     const REFUSALS: [&str; 3] = ["--env-file FILE", "remove build:", "the commit lacks"];
 

@@ -40,9 +40,16 @@ fn a_stacks_log_follows_new_services_and_outlasts_the_records_of_tasks() {
 }
 
 #[test]
-fn a_plan_hides_the_old_and_the_new_value_of_a_variable() {
+fn plans_and_lists_hide_the_old_and_the_new_value_of_a_variable() {
     in_lab(1, |[node]| {
-        node.write("services: {web: {<<: *idle, environment: [TOKEN, 'LEVEL=${UNSET:-low}']}}")?;
+        node.write(
+            "services:
+  web:
+    <<: *idle
+    environment: [TOKEN, 'LEVEL=${UNSET:-low}']
+    labels: {auth: $TOKEN}
+    healthcheck: {test: 'true $TOKEN'}",
+        )?;
         node.prints("TOKEN=planted1 clusterctl deploy -d", "Stack name: srv")?;
         let plan = |options: &str| {
             node.ok(&format!("sed s/low/high/ compose.yml | TOKEN=planted2 clusterctl deploy -c - --plan {options}"))
@@ -51,6 +58,18 @@ fn a_plan_hides_the_old_and_the_new_value_of_a_variable() {
             contains(&text, &["environment.TOKEN", "(hidden)", "low", "high"])?;
             ensure!(!text.contains("planted"), "{text}");
         }
-        contains(&plan("--show-values")?, &["planted1", "planted2"])
+        contains(&plan("--show-values")?, &["planted1", "planted2"])?;
+
+        node.ok("TOKEN=planted2 clusterctl deploy -d")?;
+        for list in ["service ls", "stack services srv"] {
+            let text = node.ok(&format!("c {list} --format json"))?;
+            contains(&text, &["TOKEN=(hidden)", "LEVEL=low", "busybox"])?;
+            ensure!(!text.contains("planted"), "{text}");
+            node.prints(
+                &format!("c {list} --format json --show-values"),
+                "TOKEN=planted2",
+            )?;
+        }
+        Ok(())
     });
 }

@@ -1,6 +1,7 @@
 //! `clusterctl stack ls`
 
 use crate::client::Client;
+use crate::commands::hidden::{self, ShowValuesArg};
 use crate::commands::rows::{ServiceRow, StackRow};
 use crate::commands::service;
 use crate::output::{self, Format, few};
@@ -77,7 +78,12 @@ fn state(services: &[&ServiceRow]) -> &'static str {
     }
 }
 
-pub async fn run(client: &Client, format: Format, quiet: bool) -> Result<()> {
+pub async fn run(
+    client: &Client,
+    format: Format,
+    values: ShowValuesArg,
+    quiet: bool,
+) -> Result<()> {
     let stacks = super::fetch(client).await?;
     if quiet {
         return stacks
@@ -94,6 +100,14 @@ pub async fn run(client: &Client, format: Format, quiet: bool) -> Result<()> {
         .into_iter()
         .map(|stack| Row::new(stack, &services))
         .collect();
+    if format == Format::Json && !values.show_values {
+        let mut rows = rows
+            .iter()
+            .map(serde_json::to_value)
+            .collect::<Result<Vec<_>, _>>()?;
+        rows.iter_mut().for_each(hidden::hide_in_stack);
+        return output::json(&rows);
+    }
     // New columns come last, because scripts count them.
     let mut header = vec!["NAME", "SERVICES", "NETWORKS"];
     if has_clones {

@@ -101,6 +101,20 @@ pub(crate) fn wanted_slots<'a>(
     })
 }
 
+/// Returns the reason why no node suits a global service. It needs no task then, and has one only for that reason.
+pub(crate) fn idle_reason(state: &State, service: &Service) -> Option<Message> {
+    let is_wanted =
+        !service.is_stopped() && !service.is_skipped() && service.spec.schedule.is_none();
+    if !is_wanted || service.spec.mode.replicas().is_some() || state.desired_tasks(service) > 0 {
+        return None;
+    }
+    let idle = state
+        .tasks_of_service(service.id)
+        .find(|task| task.desired < TaskState::Remove && task.status.state == TaskState::Pending)?;
+    let reason = idle.status.message.clone();
+    Some(reason.after(format_args!("{} runs on no node: ", service.spec.name)))
+}
+
 fn awaits_earlier_task(state: &State, service: &Service) -> bool {
     let is_updating = service
         .update

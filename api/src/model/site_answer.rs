@@ -67,6 +67,12 @@ impl SiteAnswer {
         }
     }
 
+    /// Returns true for a failure that no working program shows. A program that serves no pages may answer a probe with 400 or 501.
+    #[must_use]
+    pub fn is_server_error(self) -> bool {
+        self.status >= 500 && !matches!(self.status, 501 | 503)
+    }
+
     /// Returns true if the task was tried, and has not failed.
     #[must_use]
     pub fn works(self) -> bool {

@@ -109,10 +109,19 @@ pub struct UpdateStatus {
     /// worked, and a job gets no further task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
-    /// Kind of the failure that has paused it, or has caused the rollback.
+    /// Kind of the failure that has paused it, has caused the rollback, or after which it has continued.
     #[serde(default, skip_serializing_if = "FailureCause::is_none")]
     #[proto(default)]
     pub cause: FailureCause,
+}
+
+impl UpdateStatus {
+    /// Returns true if the update has failed, and has gone on because of `failure_action: continue`.
+    #[must_use]
+    pub fn has_continued(&self) -> bool {
+        matches!(self.state, UpdateState::Updating | UpdateState::Completed)
+            && !self.cause.is_none()
+    }
 }
 
 /// Step of a rebalance.

@@ -90,6 +90,8 @@ pub struct ServiceObservation {
     pub role: Role,
     /// The update gives it new tasks.
     pub is_changed: bool,
+    /// No release that has served had this service, so nothing excuses a server error of its pages.
+    pub is_new: bool,
     /// The site has passed without its new tasks, because they wait for the promotion.
     pub is_deferred: bool,
     /// The stack builds its image, so it is the first suspect.

@@ -1,10 +1,12 @@
 //! Collects the evidence on an update from the state.
 
+mod obstacles;
 mod slots;
 
 use super::baseline::{dependencies, is_worker, serves};
 use super::{
-    Baseline, Change, Evidence, Extent, Failure, Observations, Role, ServiceObservation, database,
+    Baseline, Change, Evidence, Extent, Failure, Observations, Role, ServiceObservation,
+    SlotObservation, database,
 };
 use crate::orchestrate::{dependencies::awaited, update_policy};
 use crate::traffic::leads_to_earlier_version;
@@ -185,6 +187,8 @@ impl<'a> ReleaseUnit<'a> {
         if observed.is_deferred && observed.role == Role::Server && !has_visitors {
             observed.role = Role::Worker;
         }
+        let served = self.earlier.and_then(|earlier| earlier.service(&spec.name));
+        observed.is_new = !is_rolled_back && served.is_none();
         observed.is_changed = is_changed;
         observed.is_built = is_built;
         observed.leads_to_earlier_version = leads_to_earlier_version(self.state, service);
@@ -206,6 +210,14 @@ impl<'a> ReleaseUnit<'a> {
         };
         observed.slots = slots::observe(self.state, service, &window);
         observed.tolerated_slots = tolerated_slots(service, &observed);
+        if !is_rolled_back
+            && let Some(obstacle) = obstacles::of_service(self.state, service, served)
+        {
+            observed.slots.push(SlotObservation {
+                obstacle: Some(obstacle),
+                ..SlotObservation::default()
+            });
+        }
         if !is_rolled_back && observed.given_up.is_none() {
             observed.given_up = own_rollback(service, self.release);
         }

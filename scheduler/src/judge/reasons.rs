@@ -33,12 +33,16 @@ pub(super) fn of_page(
         Change::Release => format!("before the release, and {} after it", check.after),
         Change::Update => format!("before the update, and {} after it", check.after),
     };
-    let answers = message!(
-        "{} {} {comparison}{}",
-        check.title(),
-        check.before,
-        check.redirect_note()
-    );
+    let answers = if check.before.kind == AnswerKind::Untried || check.before == check.after {
+        message!("{} {}{}", check.title(), check.after, check.redirect_note())
+    } else {
+        message!(
+            "{} {} {comparison}{}",
+            check.title(),
+            check.before,
+            check.redirect_note()
+        )
+    };
     match missing_port(baseline, observations, report) {
         Some(port) => Fault::new(&port.culprit, answers.joined(": ", port.reason)),
         None => {

@@ -148,11 +148,20 @@ pub(super) fn is_wrong(
     {
         return true;
     }
+    if is_of_new_service(observations, page) && page.answer.is_server_error() {
+        return true;
+    }
     // A route to a closed port is a mistake in any release that changes the route or its service.
     let is_touched = observations
         .service(&page.service)
         .is_some_and(|service| service.is_changed || before.kind == AnswerKind::Untried);
     is_touched && !page.url.is_empty() && page.answer.kind == AnswerKind::Closed
+}
+
+fn is_of_new_service(observations: &Observations, page: &PageReport) -> bool {
+    observations
+        .service(&page.service)
+        .is_some_and(|service| service.is_new)
 }
 
 /// Returns true if a page's answer may come from an earlier version, so that a wrong one says nothing about the update.
@@ -208,9 +217,13 @@ fn of_page(
         .unwrap_or(0);
 
     let is_error = is_error(baseline, observations, report, page);
+    // A first start may fill a database or wait for one. So it gets all the time of a start, and may still pass after its failure.
+    let is_first_start = is_of_new_service(observations, page)
+        && page.answer.is_response()
+        && !page.answer_in(&baseline.pages).works();
     let deadline = match (page.passed_at, page.erring_since) {
         (Some(_), _) => wrong_since.max(databases_until).plus_ms(LAPSE_MS),
-        (None, Some(erring_since)) if is_error => {
+        (None, Some(erring_since)) if is_error && !is_first_start => {
             let start = erring_since.max(databases_until);
             start.plus_ms(start_period_ms).plus_ms(WARM_UP_MS)
         }
@@ -222,7 +235,7 @@ fn of_page(
         }
     };
     Problem {
-        cause: if page.answer.is_response() {
+        cause: if page.answer.is_response() && !is_first_start {
             FailureCause::Requests
         } else {
             FailureCause::Route

@@ -44,6 +44,27 @@ fn rule_1_only_what_worked_can_fail_an_update() {
 }
 
 #[test]
+fn rule_1_nothing_excuses_a_server_error_of_a_new_service() {
+    let first = Stack::behind_nginx().deployed_first();
+    let starts = |status| [(0, Ready("app")), (0, Page(status))];
+    for status in [200, 302, 400, 401, 403, 404, 501, 503, NO_RESPONSE] {
+        check(&first, &[(&starts(status), "passes at 0")]);
+    }
+    let failure = "app fails at 60, names start_period";
+    let is_slow = [(0, Ready("app")), (0, Page(500)), (45, Page(200))];
+    check(
+        &first,
+        &[
+            (&starts(500), failure),
+            (&starts(502), failure),
+            (&is_slow, "passes at 45"),
+        ],
+    );
+    // The second attempt finds the error of the first.
+    check(&first.answered(500), &[(&starts(500), failure)]);
+}
+
+#[test]
 fn rule_2_a_program_has_time_to_start() {
     let app = Ready("app");
     let listens = Listens("app");

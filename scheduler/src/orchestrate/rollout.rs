@@ -27,6 +27,8 @@ use api::state::{Op, State};
 /// State of an update or a rollback, as one pass finds it.
 enum Rollout {
     Running,
+    /// It has failed, and goes on because of `failure_action: continue`. The status keeps the reason.
+    Continued(Failure),
     /// No further task is replaced, because the release decides what follows.
     Held,
     Complete,
@@ -129,7 +131,7 @@ pub(super) fn advance(plan: &mut Plan<'_, '_>, verdicts: &Verdicts<'_>, now: Tim
     } else {
         assess(plan, &status, verdicts, now)
     };
-    if !matches!(rollout, Rollout::Running) {
+    if !matches!(rollout, Rollout::Running | Rollout::Continued(_)) {
         plan.update.outdated.clear();
     }
     let Some(mut next) = next_status(plan, &status, rollout, now) else {
@@ -163,6 +165,14 @@ fn next_status(
         Rollout::Held => return None,
         Rollout::Running if is_rollback => UpdateState::RollingBack,
         Rollout::Running => UpdateState::Updating,
+        Rollout::Continued(failure) => {
+            return Some(UpdateStatus {
+                state: UpdateState::Updating,
+                message: failure.reason,
+                cause: failure.cause,
+                ..status.clone()
+            });
+        }
         Rollout::Complete if is_rollback => UpdateState::RolledBack,
         Rollout::Complete => UpdateState::Completed,
         Rollout::Paused(pause) => {
@@ -282,6 +292,16 @@ fn assess(
         && wait.held_services.contains(&service.spec.name)
     {
         plan.update.outdated.clear();
+    }
+
+    // A release stores its own failure.
+    if let Verdict::Failed(failure) = &verdict
+        && is_at_fault(service, failure)
+        && matches!(standing, Standing::Alone)
+        && !status.state.is_rollback()
+        && !status.has_continued()
+    {
+        return Rollout::Continued(failure.clone());
     }
 
     // A release passes only once all its tasks are replaced.
@@ -424,7 +444,7 @@ fn has_unmoved_tasks(state: &State, status: &UpdateStatus) -> bool {
         .any(|task| is_live(task))
 }
 
-/// Returns the status of an update that has no failure now.
+/// Returns the status of an update that has no new failure.
 fn going_on(plan: &Plan<'_, '_>, status: &UpdateStatus, state: UpdateState) -> UpdateStatus {
     let update = &plan.update;
     let waits = if update.has_outdated() {
@@ -443,6 +463,7 @@ fn going_on(plan: &Plan<'_, '_>, status: &UpdateStatus, state: UpdateState) -> U
         ),
         // The reason for an automatic rollback stays.
         (true, _) => (status.message.clone(), status.cause),
+        (false, _) if status.has_continued() => (status.message.clone(), status.cause),
         (false, _) => {
             let is_reordered = reason == Some(Reason::StoppedFirst)
                 || (update.starts_first && update.has_stopped_first);

@@ -113,7 +113,8 @@ fn failed_task<'a>(state: &'a State, service: &Service, stage: Stage) -> Option<
         .as_ref()
         .filter(|update| !update.state.has_ended() && !update.cause.is_none());
     // After an automatic rollback, the tasks that have failed are outdated.
-    let is_undone = update.is_some() && service.paused().is_none();
+    let is_undone =
+        update.is_some_and(|update| !update.has_continued()) && service.paused().is_none();
     let tasks = state.tasks_of_service(service.id).map(AsRef::as_ref);
     let tasks = tasks.filter(|task| state.is_current(service, task) != is_undone);
     match update.map(|update| update.cause) {

@@ -11,7 +11,7 @@ use api::findings::update_effect;
 use api::message;
 use api::model::{
     FailureAction, FailureCause, Message, RELEASE_PATIENCE_MS, START_TIME_MS, Service,
-    ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+    ServiceProgress, ServiceStage as Stage, Task, Timestamp, UpdateState, UpdateStatus,
 };
 use api::state::State;
 
@@ -76,6 +76,9 @@ impl Reader<'_> {
         let Some(slots) = slot_status::wanted_slots(self.state, self.service, self.now) else {
             return at_stage(Stage::Works);
         };
+        if let Some(reason) = slot_status::idle_reason(self.state, self.service) {
+            return with_text(Stage::Troubled, FailureCause::NoNode, reason);
+        }
         let is_updating = self
             .service
             .update
@@ -96,24 +99,8 @@ impl Reader<'_> {
             .max_by_key(|progress| (progress.stage, !progress.text.is_empty()));
         match worst {
             Some(worst) if worst.stage >= best_stage => worst,
-            _ => with_text(best_stage, FailureCause::None, self.idle_reason()),
+            _ => at_stage(best_stage),
         }
-    }
-
-    /// Returns the reason why no node suits a global service. It needs no task then, and has one only for that reason.
-    fn idle_reason(&self) -> Message {
-        if self.state.desired_tasks(self.service) > 0 {
-            return Message::default();
-        }
-        let idle = self.state.tasks_of_service(self.service.id).find(|task| {
-            task.desired < TaskState::Remove && task.status.state == TaskState::Pending
-        });
-        let Some(idle) = idle else {
-            return Message::default();
-        };
-        let name = &self.service.spec.name;
-        let reason = idle.status.message.clone();
-        reason.after(format_args!("{name} runs on no node: "))
     }
 
     fn of_slot(&self, slot: &SlotTasks<'_>) -> ServiceProgress {

@@ -381,6 +381,24 @@ fn an_update_that_accepts_failures_replaces_the_other_tasks() {
 }
 
 #[test]
+fn an_update_that_continues_after_its_failure_keeps_the_reason() {
+    let (mut cluster, service) = updated_by(UpdatePolicy {
+        failure_action: FailureAction::Continue,
+        ..UpdatePolicy::default()
+    });
+    cluster.update(service, |spec| spec.template.container.image = "new".into());
+    for _ in 0..100 {
+        cluster.pass();
+        cluster.now = cluster.now.plus_ms(1_000);
+        run_only(&mut cluster, |_| false);
+    }
+    cluster.settle();
+    let update = cluster.state.services()[&service].update.clone().unwrap();
+    assert_eq!(update.state, UpdateState::Completed);
+    assert!(update.has_continued(), "{update:?}");
+}
+
+#[test]
 fn a_task_that_finds_no_node_does_not_keep_an_update_open() {
     let (mut cluster, service) = updated_by(UpdatePolicy::default());
     cluster.update(service, |spec| {

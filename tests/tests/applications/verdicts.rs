@@ -92,6 +92,22 @@ fn an_outage_fails_no_release_unless_a_version_without_a_verdict_has_caused_it()
 }
 
 #[test]
+#[ignore = "long: make test-long"]
+fn a_server_error_is_no_success_where_nothing_is_rolled_back() {
+    in_lab(1, |[node]| {
+        write_site(node, "200 OK", "")?;
+        let output = failed(node, "V=broken c deploy s")?;
+        contains(&output, &["release 1 has failed", "answered 500"])?;
+        node.prints(VISIT, "broken 500")?;
+        node.ok("V=2 c deploy s")?;
+
+        let update = "c service update --update-failure-action continue --env-add V=broken s_web";
+        contains(&failed(node, update)?, &["has failed", "500"])?;
+        node.prints(VISIT, "broken 500")
+    });
+}
+
+#[test]
 fn a_wrong_answer_costs_only_the_first_replica() {
     in_lab(1, |[node]| {
         write_site(node, "200 OK", "")?;

@@ -34,15 +34,15 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
     let stack = dir.join("stack.yml");
     std::fs::write(&stack, STACK)?;
 
-    // A program of node1 has the published port. The deploy works, and names it.
+    // A program of node1 has the published port. The deploy fails and names it, and the tasks keep running.
     let mut program = manager.command(["busybox", "nc", "-l", "-p", "8077"])?;
     let mut program = program.stdin(Stdio::piped()).spawn()?;
     let stack = stack.display().to_string();
-    let deployed = manager.run(["clusterctl", "deploy", "-c", &stack, "s"])?;
+    let deployed = manager.run(["clusterctl", "deploy", "--timeout=8", "-c", &stack, "s"])?;
     let status = manager.run_ok(["clusterctl", "status"]);
     program.kill()?;
     program.wait()?;
-    ensure!(deployed.status.success(), "{deployed:?}");
+    ensure!(deployed.status.code() == Some(1), "{deployed:?}");
     let warning = "the published port 8077/tcp doesn't answer on node node1";
     ensure!(deployed.stderr.contains(warning), "{deployed:?}");
     ensure!(status?.contains(warning));

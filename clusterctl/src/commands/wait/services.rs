@@ -242,6 +242,16 @@ impl Waiting<'_> {
             );
             bail!(self.failure(Some(row), vec![text.into()]));
         }
+        if let Some(failed) =
+            update.filter(|update| update.has_continued() && self.updating.contains(name))
+        {
+            let reason = failed.message.clone();
+            let facts = vec![
+                reason.after(format_args!("the update of {name} has failed: ")),
+                "the new tasks stay, because failure_action is continue".into(),
+            ];
+            bail!(self.failure(Some(row), facts));
+        }
         let has_failed = match progress.stage {
             Stage::Retrying => false,
             _ if self.has_reached(row) || progress.stage < Stage::Retrying => {

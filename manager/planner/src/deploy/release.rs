@@ -380,4 +380,6 @@ fn pinned_releases(state: &State, stack: &str) -> BTreeSet<u32> {
 }
 
 #[cfg(test)]
+mod obstacle_tests;
+#[cfg(test)]
 mod tests;

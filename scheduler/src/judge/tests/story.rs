@@ -76,6 +76,16 @@ impl Stack {
         self
     }
 
+    /// No release has served yet.
+    pub(super) fn deployed_first(mut self) -> Self {
+        self.0.baseline.ports.clear();
+        for service in &mut self.0.observations.services {
+            service.is_new = true;
+            service.monitor_ms = 0;
+        }
+        self.with_new_route()
+    }
+
     pub(super) fn with_start_period(mut self, seconds: u64) -> Self {
         self.0.observations.services[0].start_period_ms = seconds * 1_000;
         self

@@ -115,7 +115,8 @@ bold "A lab of two hosts"
 lab up --no-init || fail "the lab did not come up"
 
 title "Two commands make a cluster"
-shown node1 clusterctl init --advertise-addr "$node1"
+echo "Both hosts are ours, so --workers open lets node2 list the cluster and supply an image."
+shown node1 clusterctl init --workers open --advertise-addr "$node1"
 token=$(lab run node1 -- clusterctl join-token -q worker)
 shown node2 clusterctl join --token "$token" "$node1"
 for _ in $(seq 100); do

@@ -1,7 +1,7 @@
 //! `clusterctl init`
 
 use super::ca::OwnCa;
-use super::cluster::{TimingArgs, Workers};
+use super::cluster::{TimingArgs, Workers, encryption};
 use super::recovery;
 use crate::client::Client;
 use crate::output;
@@ -38,8 +38,11 @@ pub struct Args {
     #[arg(long, value_name = "CIDR")]
     gateway_pool: Option<String>,
     /// Rights of workers
-    #[arg(long, value_name = "MODE", default_value = "open")]
+    #[arg(long, value_name = "MODE", default_value = "strict")]
     workers: Workers,
+    /// Leave the traffic of containers between nodes plain, even on public addresses
+    #[arg(long)]
+    no_encrypt: bool,
     /// Refuse `exec` on workers
     #[arg(long)]
     no_worker_exec: bool,
@@ -57,7 +60,7 @@ pub struct Args {
     /// containers. Changes that had reached only the lost managers are lost. Refused while a majority is reachable.
     #[arg(
         long,
-        conflicts_with_all = ["advertise_addr", "address_pool", "subnet_prefix", "no_worker_exec", "autolock", "heartbeat", "dead_after", "replace_after", "auto_rebalance", "workers", "data_path_port", "gateway_pool", "task_history", "cert_expiry", "ca_cert", "ca_key"]
+        conflicts_with_all = ["advertise_addr", "address_pool", "subnet_prefix", "no_worker_exec", "autolock", "heartbeat", "dead_after", "replace_after", "auto_rebalance", "workers", "no_encrypt", "data_path_port", "gateway_pool", "task_history", "cert_expiry", "ca_cert", "ca_key"]
     )]
     force_new_cluster: bool,
     #[command(flatten)]
@@ -109,14 +112,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if !made.local_addr.is_empty() {
         output::line(format!("\n{}", super::join::nat_notice(&made.local_addr)))?;
     }
-    if args.workers == Workers::Open {
-        output::line(format!(
-            "\nWorkers may read all services and enter other nodes' unprivileged tasks; {} limits each to its own.",
-            Command::set_strict_workers()
-        ))?;
+    if !made.unlock_key.is_empty() {
+        output::line(format!("\n{}", super::unlock_key::advice(&made.unlock_key)))?;
     }
-    match made.unlock_key.as_str() {
-        "" => Ok(()),
-        key => output::line(format!("\n{}", super::unlock_key::advice(key))),
+    if args.no_encrypt {
+        encryption::choose(client, false).await?;
     }
+    Ok(())
 }

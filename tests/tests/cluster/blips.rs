@@ -126,7 +126,13 @@ fn leader_vanishes(lab: &Lab) -> Result<()> {
     let (first, worker) = (lab.node(1), lab.node(2));
     let others = [lab.node(3), lab.node(4)];
     let addr = first.address().to_string();
-    first.run_ok(["clusterctl", "init", "--advertise-addr", &addr])?;
+    first.run_ok([
+        "clusterctl",
+        "init",
+        "--workers=open",
+        "--advertise-addr",
+        &addr,
+    ])?;
     let target = format!("{addr}:2377");
     let join = |node: &Node<'_>, role: &str| {
         let token = first.run_ok(["clusterctl", "join-token", role, "-q"])?;

@@ -237,7 +237,15 @@ fn own_cas(lab: &Lab, dir: &Path) -> Result<()> {
     let (first, first_key) = own_ca(dir, "first", &p256)?;
     let (second, second_key) = own_ca(dir, "second", &["-newkey", "rsa:2048"])?;
     let init = |cert: &str, key: &str| {
-        manager.run(["clusterctl", "init", "--ca-cert", cert, "--ca-key", key])
+        manager.run([
+            "clusterctl",
+            "init",
+            "--workers=open",
+            "--ca-cert",
+            cert,
+            "--ca-key",
+            key,
+        ])
     };
     // Invalid combinations of certificate and key are refused.
     for (cert, key, why) in [

@@ -5,15 +5,23 @@ use super::node::NodeArg;
 use crate::client::Client;
 use crate::output::{self, bytes};
 use crate::progress::Progress;
+use crate::screen;
 use anyhow::{Context, Result};
-use api::Streaming;
 use api::proto::load_image_input::Input;
-use api::proto::{Image, ImageProgress, LoadImageInput};
+use api::proto::{
+    GetInfoRequest, Image, ImageProgress, InspectClusterRequest, ListNodesRequest, LoadImageInput,
+};
+use api::{Streaming, warning};
 use docker_types::ImageOp;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+
+/// Longest wait for the cluster's settings after a load.
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Load images from a tar archive of `docker save`, or of an OCI layout
 #[derive(Debug, clap::Args)]
@@ -31,10 +39,63 @@ pub struct Args {
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let path = args.input.as_deref();
-    if !args.node.is_set() {
-        return load_here(client, path).await;
+    if args.node.is_set() {
+        load_on_node(client, &args.node, path).await?;
+    } else {
+        load_here(client, path).await?;
     }
-    for message in archive::upload(args.node.engine(client).request(ImageOp::Load), path).await? {
+    // The image is loaded, also if no manager answers.
+    let is_unused = timeout(MANAGER_TIMEOUT, is_ignored_by_services(client, &args.node)).await;
+    if matches!(is_unused, Ok(Ok(true))) {
+        let file = path.map_or("FILE".into(), Path::to_string_lossy);
+        screen::remark(warning!(
+            "services don't use an image that was loaded on this worker";
+            "to deploy it, run {command} on a manager" => image_load_file(&file)
+        ));
+    }
+    Ok(())
+}
+
+/// Returns true if the node is a worker that may not supply the images of services.
+async fn is_ignored_by_services(client: &Client, node: &NodeArg) -> Result<bool> {
+    let is_worker = match node.name().filter(|name| *name != "self") {
+        Some(name) => {
+            let nodes = vec![name.to_owned()];
+            let reply = client
+                .control()
+                .list_nodes(ListNodesRequest { nodes })
+                .await?;
+            reply.get_ref().nodes.iter().any(|row| !row.manager)
+        }
+        None => {
+            client
+                .daemon()
+                .get_info(GetInfoRequest {})
+                .await?
+                .get_ref()
+                .role
+                == "worker"
+        }
+    };
+    if !is_worker {
+        return Ok(false);
+    }
+    match client
+        .control()
+        .inspect_cluster(InspectClusterRequest {})
+        .await
+    {
+        Ok(reply) => {
+            let spec = reply.into_inner().spec;
+            Ok(spec.is_some_and(|spec| spec.strict_workers || !spec.worker_exec))
+        }
+        // Only a strict worker may not read the settings.
+        Err(status) => Ok(status.code() == tonic::Code::PermissionDenied),
+    }
+}
+
+async fn load_on_node(client: &Client, node: &NodeArg, path: Option<&Path>) -> Result<()> {
+    for message in archive::upload(node.engine(client).request(ImageOp::Load), path).await? {
         if let Some((_, name)) = message
             .stream
             .as_ref()

@@ -15,6 +15,10 @@ impl NodeArg {
         self.node.is_some()
     }
 
+    pub fn name(&self) -> Option<&str> {
+        self.node.as_deref()
+    }
+
     pub fn engine(&self, client: &Client) -> Engine {
         client.engine(self.node.as_deref())
     }

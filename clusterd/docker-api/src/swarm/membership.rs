@@ -70,6 +70,8 @@ fn read_init(body: docker::InitRequest, options: &NodeOptions) -> Result<InitReq
         ca_key_pem: settings.ca.ca_key_pem,
         autolock: body.auto_lock_managers || settings.autolock == Some(true),
         docker_tuning: settings.tuning,
+        // Swarm's workers can't read the cluster's state either.
+        strict_workers: true,
         ..InitRequest::default()
     })
 }

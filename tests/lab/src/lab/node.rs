@@ -196,13 +196,17 @@ impl<'a> Node<'a> {
 /// Runs `init` on node1 and `join` on all others, and waits until every node is ready.
 pub fn create_cluster(record: &Record, print: &dyn Fn(&str)) -> Result<()> {
     let first = Node::find(record, "node1")?;
-    print("node1: clusterctl init");
-    first.run_ok([
-        "clusterctl",
-        "init",
-        "--advertise-addr",
-        &first.cluster_address().to_string(),
-    ])?;
+    print("node1: clusterctl init --workers open");
+    let address = first.cluster_address().to_string();
+    let mut init = vec!["clusterctl", "init", "--advertise-addr", &address];
+    // Tests load images, run commands and request routes on any node. The first releases have only open workers.
+    if first
+        .run_ok(["clusterctl", "init", "--help"])?
+        .contains("--workers")
+    {
+        init.extend(["--workers", "open"]);
+    }
+    first.run_ok(init)?;
     let token = |role: &str| -> Result<String> {
         Ok(first
             .run_ok(["clusterctl", "join-token", role, "-q"])?

@@ -3,6 +3,8 @@
 //! First it fetches the root certificate from the given address, without sending anything secret. Only if the root's
 //! digest matches the token does it send the token's secret, over TLS that only a manager of that cluster can answer.
 
+mod path_check;
+
 use crate::address::{self, Place};
 use crate::identity::{Identity, Who};
 use anyhow::{Context, Result, anyhow, bail};
@@ -126,6 +128,7 @@ pub async fn ask(
         let checked = be_called_back(manager, &mut client, token, &joiner, listener).await?;
         check_managers(manager, &checked.managers, &config).await?;
         joiner.place = joiner.place.reached_at(checked.addr.into());
+        path_check::check(manager, &mut client, token, &joiner, &checked).await?;
     }
     let issue = IssueRequest {
         secret: token.secret.clone(),

@@ -286,6 +286,7 @@ impl Manager {
                     handle.clone(),
                     &ca_pem,
                     fence.clone(),
+                    dialer.clone(),
                 )))
                 .add_service(
                     DispatchServer::new(dispatch.clone()).max_decoding_message_size(MESSAGE_MAX),

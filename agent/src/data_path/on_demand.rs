@@ -57,7 +57,20 @@ impl PathTester {
         &self,
         request: &ProbeRequest,
     ) -> Result<BoxStream<'static, Result<ProbeReport, Status>>, Status> {
-        let test = Test::start(self.end, request)?;
+        self.end.probe(request)
+    }
+}
+
+impl DataPathEnd {
+    /// Does the same as [`PathTester::probe`], also on a machine that is no node yet.
+    ///
+    /// # Errors
+    /// If the request is invalid, or the socket can't be opened.
+    pub fn probe(
+        self,
+        request: &ProbeRequest,
+    ) -> Result<BoxStream<'static, Result<ProbeReport, Status>>, Status> {
+        let test = Test::start(self, request)?;
         let rounds = stream::unfold((test, 0), |(mut test, round)| async move {
             if round == ROUNDS_MAX {
                 return None;

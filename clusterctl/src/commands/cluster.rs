@@ -181,6 +181,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 cert_expiry_ms: None,
                 docker_tuning: None,
                 encrypt: None,
+                allows_plain: false,
                 side_by_side,
                 name,
                 closed_subnets: (!closed_subnet.is_empty()).then(|| api::proto::StringList {

@@ -8,10 +8,15 @@
 //!
 //! Traffic stays on the old path until the new one works, so a closed port takes no site down. The probes also complete
 //! WireGuard's handshakes. Nothing but a change of `spec.encrypt` starts a switch.
+//!
+//! No node joins with plain traffic to or from a public address, unless a user has turned the encryption off: see [`join_path`].
 
-use api::message;
-use api::model::{Cluster, DataPath, LEVEL_0_5, Message, Node, NodeState};
+use api::model::{
+    Cluster, DataPath, LEVEL_0_5, LEVEL_0_8, Message, Node, NodeState, is_public_address,
+};
 use api::state::{Op, State};
+use api::{advice, message};
+use std::net::Ipv4Addr;
 
 /// Returns true if all traffic goes through the tunnel.
 pub fn is_on(state: &State) -> bool {
@@ -61,6 +66,79 @@ return Some(message!("node {name} is down, so the encrypted path to it can't be 
     })
 }
 
+/// Returns true if a user has turned the encryption off. Below [`LEVEL_0_8`], a switch that has failed counts as that too.
+pub fn is_declined(state: &State) -> bool {
+    state.cluster().is_some_and(|cluster| {
+        cluster.spec.encrypt == Some(false)
+            && (cluster.spec.allows_plain || state.level() < LEVEL_0_8)
+    })
+}
+
+/// The path of a joining node's traffic.
+#[derive(Debug, PartialEq)]
+pub enum JoinPath {
+    Plain,
+    /// Holds the change that turns the encryption on, unless it is on already.
+    Encrypted(Option<Op>),
+}
+
+/// Returns the path for a node that joins at `addr`. A single node has no traffic to move, so its encryption starts with the join.
+///
+/// # Errors
+/// If plain traffic would use a public address, and no user has allowed that.
+pub fn join_path(state: &State, addr: Ipv4Addr) -> Result<JoinPath, Message> {
+    if is_on(state) {
+        return Ok(JoinPath::Encrypted(None));
+    }
+    let mut addrs = state.nodes().values().map(|node| node.addr).chain([addr]);
+    let public = addrs.find(|addr| is_public_address((*addr).into()));
+    let (Some(old), Some(public)) = (state.cluster(), public) else {
+        return Ok(JoinPath::Plain);
+    };
+    if is_declined(state) {
+        return Ok(JoinPath::Plain);
+    }
+    // An interrupted join leaves a node that has never connected.
+    let members = state.nodes().values().filter(|node| {
+        node.status.state != NodeState::Unknown || !node.description.version.is_empty()
+    });
+    if members.count() > 1 || obstacle(state).is_some() {
+        return Err(plain_refusal(state, public));
+    }
+    let mut cluster = Cluster::clone(old);
+    cluster.spec.encrypt = Some(true);
+    cluster.encrypted = true;
+    Ok(JoinPath::Encrypted(Some(Op::UpdateCluster {
+        at_revision: old.meta.revision,
+        cluster: Box::new(cluster),
+    })))
+}
+
+/// Returns the refusal of a new address that would send a node's plain traffic through the internet for the first time.
+pub fn refuse_address(state: &State, node: &Node, addr: Ipv4Addr) -> Option<Message> {
+    let becomes_public = is_public_address(addr.into()) && !is_public_address(node.addr.into());
+    let is_exposed = becomes_public && state.nodes().len() > 1 && !is_on(state);
+    (is_exposed && !is_declined(state)).then(|| plain_refusal(state, addr))
+}
+
+fn plain_refusal(state: &State, public: Ipv4Addr) -> Message {
+    let cause = message!(
+        "traffic between nodes isn't encrypted, and would use the public address {public}"
+    );
+    let refusal = match obstacle(state) {
+        Some(obstacle) => cause.joined(": ", obstacle),
+        None => cause.and(advice!(
+            "open {}/udp between all nodes, and run {command} on a manager", port(state, true) => set_encryption()
+        )),
+    };
+    refusal.and(plain_advice())
+}
+
+/// Returns the advice for a user who trusts the network between the nodes.
+pub fn plain_advice() -> Message {
+    advice!("if nobody else can read that traffic, allow it with {command} on a manager" => set_no_encryption())
+}
+
 /// Returns the nodes that take part in a switch. A node that is down doesn't prevent the way back to plain traffic.
 pub fn participants(state: &State) -> impl Iterator<Item = &Node> {
     let nodes = state.nodes().values().map(|node| &**node);
@@ -102,10 +180,13 @@ pub fn advance(state: &State) -> Option<Op> {
 mod tests {
     use super::*;
     use crate::data_path::{refuse_session, refuse_unguarded};
-    use crate::findings::encryption::unfinished_switch;
-    use crate::testing::{cluster_state, node};
-    use api::model::{LEVEL, LEVEL_0_4};
+    use crate::findings::encryption::{unfinished_switch, warning};
+    use crate::testing::{apply, cluster_state, node};
+    use api::model::{ClusterSpec, LEVEL, LEVEL_0_4, Severity};
     use std::sync::Arc;
+
+    const PUBLIC: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+    const PRIVATE: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 1);
 
     /// Returns a cluster that is to leave the path `encrypted`, with nodes that get the probes of so many others.
     fn switching(encrypted: bool, peers: &[u32], change_last: fn(&mut Node)) -> State {
@@ -147,6 +228,59 @@ mod tests {
             });
             assert_eq!(advance(&one_down).is_some(), encrypted);
         }
+    }
+
+    /// Returns a plain cluster whose nodes have these addresses.
+    fn plain(addrs: &[Ipv4Addr], choose: fn(&mut ClusterSpec)) -> State {
+        let mut tables = switching(false, &vec![0; addrs.len()], |_| {}).tables();
+        let spec = &mut Arc::make_mut(tables.cluster.as_mut().unwrap()).spec;
+        spec.encrypt = None;
+        choose(spec);
+        for (node, addr) in tables.nodes.iter_mut().zip(addrs) {
+            Arc::make_mut(node).addr = *addr;
+        }
+        let mut state = State::from_tables(tables);
+        apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
+        state
+    }
+
+    fn decline(spec: &mut ClusterSpec) {
+        spec.encrypt = Some(false);
+        spec.allows_plain = true;
+    }
+
+    #[test]
+    fn no_node_joins_with_plain_traffic_on_a_public_address() {
+        for (own, joining) in [(PUBLIC, PRIVATE), (PRIVATE, PUBLIC)] {
+            let mut single = plain(&[own], |_| {});
+            let Ok(JoinPath::Encrypted(Some(start))) = join_path(&single, joining) else {
+                panic!("{joining} joins {own} without the encryption");
+            };
+            apply(&mut single, vec![start]);
+            assert_eq!(join_path(&single, joining), Ok(JoinPath::Encrypted(None)));
+
+            let refusal = join_path(&plain(&[own, PRIVATE], |_| {}), joining).unwrap_err();
+            assert!(refusal.contains("open 4790/udp"), "{refusal}");
+            let declined = plain(&[own, PRIVATE], decline);
+            assert_eq!(join_path(&declined, joining), Ok(JoinPath::Plain));
+        }
+        let private = plain(&[PRIVATE, PRIVATE], |_| {});
+        assert_eq!(join_path(&private, PRIVATE), Ok(JoinPath::Plain));
+        let node = private.nodes().values().next().unwrap();
+        assert!(refuse_address(&private, node, PUBLIC).is_some());
+    }
+
+    #[test]
+    fn plain_traffic_on_a_public_address_is_a_fault_unless_a_user_has_chosen_it() {
+        let severity = |choose| {
+            warning(&plain(&[PUBLIC, PRIVATE], choose))
+                .unwrap()
+                .severity
+        };
+        assert_eq!(severity(|_| {}), Severity::Fault);
+        assert_eq!(severity(|spec| spec.encrypt = Some(true)), Severity::Fault);
+        assert_eq!(severity(|spec| spec.encrypt = Some(false)), Severity::Fault);
+        assert_eq!(severity(decline), Severity::Warning);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub(crate) mod call_back;
 mod issue;
+mod path_check;
 mod renew;
 mod root;
 mod rotate;

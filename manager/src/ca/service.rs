@@ -1,7 +1,7 @@
 //! Service for nodes without a certificate. The leader serves `Issue`.
 
 use super::renew::RenewError;
-use super::{CaError, Limiter, Renewal, call_back, issue, role_of, root_digest};
+use super::{CaError, Limiter, Renewal, call_back, issue, path_check, role_of, root_digest};
 use crate::fence::Fence;
 use crate::statuses::propose_status;
 use api::model::{
@@ -9,15 +9,17 @@ use api::model::{
     NodeStatus, Role,
 };
 use api::proto::{
-    CheckJoinReply, CheckJoinRequest, GetRootRequest, IssueRequest, Issued, RenewRequest, Renewed,
-    Root, ca_server,
+    CheckJoinReply, CheckJoinRequest, GetRootRequest, IssueRequest, Issued, JoinPeer,
+    ProbeJoinReply, ProbeJoinRequest, RenewRequest, Renewed, Root, ca_server,
 };
 use api::state::{Op, State, Transaction};
 use api::{convert, message};
 use planner::data_path;
+use planner::encryption::{self, JoinPath};
 use raft_store::Handle;
 use rpc::auth::{Caller, Origin};
 use rpc::certificate::Certificate;
+use rpc::dialer::Dialer;
 use rpc::messages::refusal;
 use rpc::now;
 use std::collections::BTreeSet;
@@ -37,15 +39,20 @@ pub(crate) struct CaService {
     ca_pem: Arc<str>,
     fence: Fence,
     limiter: Arc<Mutex<Limiter>>,
+    dialer: Dialer,
+    /// Held while a node is added, because one join may turn the encryption on for the next.
+    joining: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl CaService {
-    pub fn new(handle: Handle, ca_pem: &str, fence: Fence) -> Self {
+    pub fn new(handle: Handle, ca_pem: &str, fence: Fence, dialer: Dialer) -> Self {
         Self {
             handle,
             ca_pem: ca_pem.into(),
             fence,
             limiter: Arc::default(),
+            dialer,
+            joining: Arc::default(),
         }
     }
 
@@ -96,6 +103,12 @@ impl CaService {
             .collect()
     }
 
+    fn join_path(&self, addr: Ipv4Addr) -> Result<JoinPath, Status> {
+        self.handle
+            .read(|state| encryption::join_path(state, addr))
+            .map_err(|text| refusal(Code::FailedPrecondition, text))
+    }
+
     fn check_pace(&self, addr: IpAddr) -> Result<(), Status> {
         // A panic can't leave the map half changed.
         let limiter = self.limiter.lock().unwrap_or_else(PoisonError::into_inner);
@@ -126,6 +139,17 @@ struct Wish {
     witness: bool,
 }
 
+/// Returns the port, if other nodes can use it and the address.
+fn check_addr(addr: Ipv4Addr, number: u32) -> Result<u16, Status> {
+    let port = u16::try_from(number).unwrap_or(0);
+    if addr.is_unspecified() || addr.is_broadcast() || addr.is_multicast() || port == 0 {
+        return Err(Status::invalid_argument(format!(
+            "{addr}:{number} is no address that other nodes can reach"
+        )));
+    }
+    Ok(port)
+}
+
 fn read(request: &IssueRequest) -> Result<Wish, Status> {
     let hostname = request.hostname.trim();
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
@@ -136,13 +160,7 @@ fn read(request: &IssueRequest) -> Result<Wish, Status> {
         )));
     }
     let addr = Ipv4Addr::from(request.addr);
-    let port = u16::try_from(request.port).unwrap_or(0);
-    if addr.is_unspecified() || addr.is_broadcast() || addr.is_multicast() || port == 0 {
-        return Err(Status::invalid_argument(format!(
-            "{addr}:{} is no address that other nodes can reach",
-            request.port
-        )));
-    }
+    let port = check_addr(addr, request.port)?;
     if request.csr_pem.len() > CSR_MAX {
         return Err(Status::invalid_argument(
             "the certificate request is too long",
@@ -228,14 +246,40 @@ impl ca_server::Ca for CaService {
         let from = source(&request);
         let request = request.into_inner();
         // Only someone who may join can make the leader connect anywhere.
-        self.check_token(&request.secret, from).await?;
+        let (cluster, _) = self.check_token(&request.secret, from).await?;
         self.handle
             .read(|state| check_loopback(state, request.addr.into()))?;
         let addr = call_back::reached_addr(&request, from).await?;
+        let peers = match self.join_path(addr)? {
+            JoinPath::Plain => Vec::new(),
+            JoinPath::Encrypted(_) => self.handle.read(path_check::peers),
+        };
+        let peers = peers.iter().map(|node| JoinPeer {
+            hostname: node.description.hostname.clone(),
+            addr: node.addr.into(),
+            port: node.port.into(),
+        });
         Ok(Response::new(CheckJoinReply {
             addr: addr.into(),
             managers: self.manager_addresses(),
+            encrypted_peers: peers.collect(),
+            data_path_port: cluster.spec.data_path_port.into(),
         }))
+    }
+
+    async fn probe_join(
+        &self,
+        request: Request<ProbeJoinRequest>,
+    ) -> Result<Response<ProbeJoinReply>, Status> {
+        let from = source(&request);
+        let request = request.into_inner();
+        self.check_token(&request.secret, from).await?;
+        check_addr(request.addr.into(), request.port)?;
+        self.handle
+            .read(|state| check_loopback(state, request.addr.into()))?;
+        let peers = self.handle.read(path_check::peers);
+        let reply = path_check::exchange(&self.dialer, &peers, &request).await;
+        Ok(Response::new(reply))
     }
 
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<Issued>, Status> {
@@ -281,12 +325,16 @@ impl ca_server::Ca for CaService {
             .iter()
             .map(|manager| manager.peer.node_id)
             .collect();
+        let _joining = self.joining.lock().await;
         let mut ops: Vec<Op> = self
             .handle
             .read(|state| broken_off(state, &wish, &voters))
             .into_iter()
             .map(Op::RemoveNode)
             .collect();
+        if let JoinPath::Encrypted(start) = self.join_path(wish.addr)? {
+            ops.extend(start);
+        }
         ops.push(Op::CreateNode(Box::new(new_node(id, cert, &wish))));
         self.handle
             .propose(Transaction { at, ops })

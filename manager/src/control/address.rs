@@ -56,6 +56,9 @@ pub async fn set(
     let node = control
         .read(|state| {
             let node = lookup::node(state, &request.node)?;
+            if let Some(refusal) = planner::encryption::refuse_address(state, &node, addr) {
+                return Err(Refusal::first(refusal));
+            }
             match holder(state, &node, addr) {
                 Some(other) => Err(Refusal::taken(format!(
                     "node {} is at {addr}: two nodes can't have one address",

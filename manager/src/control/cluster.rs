@@ -101,6 +101,7 @@ pub async fn update(
                     return Err(Refusal::first(OLD_MANAGER));
                 }
                 spec.encrypt = Some(wanted);
+                spec.allows_plain |= request.allows_plain && state.level() >= api::model::LEVEL_0_8;
                 // A single node has no path to test.
                 if state.nodes().len() == 1 {
                     cluster.encrypted = wanted;

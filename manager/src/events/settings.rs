@@ -40,7 +40,10 @@ pub(super) fn cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Option<Cl
         ("workers", a.strict_workers != b.strict_workers),
         ("closed-subnet", a.closed_subnets != b.closed_subnets),
         ("side-by-side", a.side_by_side != b.side_by_side),
-        ("encrypt", a.encrypt != b.encrypt),
+        (
+            "encrypt",
+            a.encrypt != b.encrypt || a.allows_plain != b.allows_plain,
+        ),
         (
             "traffic between nodes is now encrypted",
             !old.encrypted && new.encrypted,

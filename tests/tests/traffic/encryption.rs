@@ -95,16 +95,26 @@ fn a_closed_port_prevents_a_switch_and_is_a_fault_afterwards() -> Result<()> {
 }
 
 #[test]
-fn init_on_a_public_address_encrypts_from_the_second_node_on() -> Result<()> {
+fn the_default_cluster_on_public_addresses_is_encrypted_and_has_strict_workers() -> Result<()> {
     let lab = Lab::builder().nodes(2).init(false).up()?;
     let (first, second) = (Shell(lab.node(1)), Shell(lab.node(2)));
     let scenario = || {
         first.ok("ip addr add 198.51.100.1/24 dev eth0; c init --advertise-addr 198.51.100.1")?;
         let token = first.ok("c join-token -q worker")?;
-        second.ok(&format!(
-            "ip addr add 198.51.100.2/24 dev eth0; c join --token {token} 198.51.100.1"
-        ))?;
-        first.prints_soon("c cluster inspect", "on, through 4790/udp")?;
+        let join = format!("c join --token {token} 198.51.100.1");
+        second.ok("ip addr add 198.51.100.2/24 dev eth0")?;
+        close_only(second, 4790)?;
+        second.fails(&join, "open 4790/udp")?;
+        ensure!(first.ok("c node ls -q | wc -l")? == "1");
+
+        close_only(second, 4789)?;
+        second.ok(&join)?;
+        first.prints("c cluster inspect", "on, through 4790/udp")?;
+        second.fails("c status", "sees only its own tasks")?;
+        let load = format!("image load -i {}", paths::image("busybox")?.display());
+        second.prints(&format!("c {load}"), &format!("clusterctl {load}"))?;
+
+        second.ok("nft delete table ip wall")?;
         first.ok(OFF)?;
         first.prints_soon("c status", "clusterctl cluster update --encrypt=true")
     };

@@ -42,6 +42,7 @@ pub(super) const PACKAGE: &str = "/clusterd.v1.";
 pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Ca/GetRoot", Access::Anyone, Change),
     ("Ca/CheckJoin", Access::Anyone, Change),
+    ("Ca/ProbeJoin", Access::Anyone, Change),
     ("Ca/Issue", Access::Anyone, Change),
     ("Ca/Renew", Access::Renew, Change),
     ("Dispatch/Session", Access::Node, Change),

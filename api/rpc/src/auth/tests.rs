@@ -153,6 +153,7 @@ fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
     let kept = [
         "Ca/GetRoot",
         "Ca/CheckJoin",
+        "Ca/ProbeJoin",
         "Ca/Issue",
         "Ca/Renew",
         "Control/AnnounceStop",

@@ -93,6 +93,7 @@ pub fn is_leaders(path: &str) -> bool {
         || matches!(
             path,
             "/clusterd.v1.Ca/CheckJoin"
+                | "/clusterd.v1.Ca/ProbeJoin"
                 | "/clusterd.v1.Ca/Issue"
                 | "/clusterd.v1.Ca/Renew"
                 | "/clusterd.v1.Raft/JoinRaft"

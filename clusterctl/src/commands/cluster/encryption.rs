@@ -21,10 +21,21 @@ pub async fn inspect(client: &Client) -> Result<ClusterInfo> {
     Ok(reply.into_inner())
 }
 
-/// Stores the choice without waiting for the nodes.
+/// Stores the user's choice without waiting for the nodes.
 pub async fn choose(client: &Client, wanted: bool) -> Result<()> {
     let request = UpdateClusterRequest {
         encrypt: Some(wanted),
+        allows_plain: !wanted,
+        ..UpdateClusterRequest::default()
+    };
+    client.control().update_cluster(request).await?;
+    Ok(())
+}
+
+/// Ends a switch to `wanted` that has failed. That is no consent to plain traffic.
+async fn withdraw(client: &Client, wanted: bool) -> Result<()> {
+    let request = UpdateClusterRequest {
+        encrypt: Some(!wanted),
         ..UpdateClusterRequest::default()
     };
     client.control().update_cluster(request).await?;
@@ -68,7 +79,7 @@ pub async fn switch(client: &Client, wanted: bool) -> Result<()> {
                 if has_moved || before.spec.is_some_and(|spec| spec.encrypt == Some(wanted)) {
                     bail!(reason);
                 }
-                choose(client, !wanted).await?;
+                withdraw(client, wanted).await?;
                 bail!(reason.and(try_again(wanted)));
             }
             _ if !has_moved => last_on_old_path = asked,

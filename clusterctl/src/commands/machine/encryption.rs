@@ -32,8 +32,8 @@ impl EncryptArg {
     }
 }
 
-/// Encrypts a cluster that has at most one node besides the `named` machines, unless the user has declined. A failure is a
-/// warning, because the cluster works without.
+/// Encrypts a cluster that has at most one node besides the `named` machines, unless the user has declined. With a public
+/// address, the join has done that. So a failure concerns a private network, and is a warning.
 pub async fn after_join(manager: &Client, named: usize) -> Result<()> {
     let is_first = (2..=named + 1).contains(&cluster::nodes(manager).await?.len());
     let is_declined = inspect(manager)

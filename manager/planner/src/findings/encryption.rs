@@ -1,32 +1,52 @@
 //! Findings about the encryption of the traffic between nodes. Pure.
 
 use super::{few, names};
-use crate::encryption::{is_on, is_switching, obstacle, participants, port, unreached};
-use api::model::Severity::{Note, Warning};
+use crate::encryption::{
+    is_declined, is_on, is_switching, obstacle, participants, plain_advice, port, unreached,
+};
+use api::model::Severity::{Fault, Note, Warning};
 use api::model::{Finding, FindingKind as Kind, LEVEL_0_5, Message, Subject, is_public_address};
 use api::state::State;
 use api::{advice, message};
 
-/// Returns the warning for `status`.
+/// Returns the finding for `status`. Plain traffic on public addresses is a fault, unless a user has turned the encryption off.
 pub fn warning(state: &State) -> Option<Finding> {
-    match is_switching(state) {
-        true => unfinished_switch(state),
-        false => plain_in_public(state),
+    let mut finding = if is_switching(state) {
+        unfinished_switch(state)?
+    } else {
+        plain_in_public(state)?
+    };
+    if !exposed_nodes(state).is_empty() && !is_declined(state) {
+        finding.severity = Fault;
     }
+    Some(finding)
+}
+
+/// Returns the names of the nodes that exchange plain traffic at a public address.
+fn exposed_nodes(state: &State) -> Vec<String> {
+    if is_on(state) || state.nodes().len() < 2 || state.level() < LEVEL_0_5 {
+        return Vec::new();
+    }
+    let nodes = state.nodes().values().map(|node| &**node);
+    names(nodes.filter(|node| is_public_address(node.addr.into())))
 }
 
 fn plain_in_public(state: &State) -> Option<Finding> {
-    if is_on(state) || state.nodes().len() < 2 || state.level() < LEVEL_0_5 {
+    let public = exposed_nodes(state);
+    if public.is_empty() {
         return None;
     }
-    let nodes = state.nodes().values().map(|node| &**node);
-    let public = names(nodes.filter(|node| is_public_address(node.addr.into())));
-    (!public.is_empty()).then(|| Subject::cluster().finding(
-        Warning,
-        Kind::Encryption,
-        format!("traffic between nodes isn't encrypted, and uses public addresses ({}), so others on the way can read it", few(&public)),
-        advice!("encrypt it: {command}" => set_encryption()),
-    ))
+    let mut fix = advice!(
+        "open {}/udp between all nodes, and encrypt it: {command}", port(state, true) => set_encryption()
+    );
+    if !is_declined(state) {
+        fix = fix.and(plain_advice());
+    }
+    let cause = format!(
+        "traffic between nodes isn't encrypted, and uses public addresses ({}), so others on the way can read it",
+        few(&public)
+    );
+    Some(Subject::cluster().finding(Warning, Kind::Encryption, cause, fix))
 }
 
 /// Returns the reason why a node that is up doesn't use the chosen path yet.

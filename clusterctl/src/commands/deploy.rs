@@ -330,16 +330,13 @@ async fn deploy(
     wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
     print_task_notes(client, &spec, &done).await;
     archives::wait(client, &spec).await?;
-    let verb = if args.wait_jobs {
-        "run or have completed"
+    let tasks = if args.wait_jobs {
+        "all tasks run or have completed"
     } else {
-        "run"
+        "all tasks run"
     };
     report
-        .success(
-            &done,
-            format!("Stack {name} is deployed: all tasks {verb}."),
-        )
+        .success(&done, &format!("Stack {name} is deployed"), tasks)
         .await
 }
 

@@ -9,7 +9,9 @@ use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::{Command, Cost, Cure, EffectKind, Message, ReleasePhase, ReleaseResult};
+use api::model::{
+    Command, Cost, Cure, EffectKind, Message, ReleasePhase, ReleaseResult, ServiceStage,
+};
 use api::proto::{DeployStackReply, ListServicesRequest, ReleaseRow};
 use api::wire::StackObject;
 use std::time::Instant;
@@ -128,14 +130,31 @@ impl<'a> Report<'a> {
         lines
     }
 
-    /// Prints the result of a change that works. `line` is the one that scripts read.
-    pub async fn success(&self, done: &DeployStackReply, line: String) -> Result<()> {
+    /// Returns true if a service doesn't run its tasks. One that failed before a release doesn't count for its result.
+    async fn has_failing_service(&self) -> bool {
+        let request = ListServicesRequest {
+            stack: Some(self.stack.into()),
+            with_progress: true,
+            ..ListServicesRequest::default()
+        };
+        let rows = service::fetch(self.client, request)
+            .await
+            .unwrap_or_default();
+        let mut progress = rows.iter().filter_map(|row| row.progress.as_ref());
+        progress.any(|progress| progress.stage >= ServiceStage::Retrying)
+    }
+
+    /// Prints the result of a change that works. `result` begins the line that scripts read, and `tasks` ends it if that is true.
+    pub async fn success(&self, done: &DeployStackReply, result: &str, tasks: &str) -> Result<()> {
         let Some(number) = done
             .release
             .or(done.restores)
             .filter(|_| screen::is_brief())
         else {
-            return output::line(line);
+            if self.has_failing_service().await {
+                return output::line(format!("{result}."));
+            }
+            return output::line(format!("{result}: {tasks}."));
         };
         let history = history::fetch(self.client, self.stack)
             .await

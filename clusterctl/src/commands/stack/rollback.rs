@@ -126,7 +126,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     report
         .success(
             &done,
-            format!("Stack {name} is back at release {number}: all tasks run."),
+            &format!("Stack {name} is back at release {number}"),
+            "all tasks run",
         )
         .await
 }

@@ -1,11 +1,10 @@
 //! Lists what a deploy changes, with the changed settings and the affected tasks. Pure.
 
-use super::hidden::is_hidden;
 use super::{networks_of_stack, payloads_of_stack, policies};
 use crate::shortage;
 use api::model::{
     HIDDEN, PayloadRef, Release, Service, ServiceSpec, StackSpec, TaskState, UpdatePolicy,
-    VariableMarks,
+    VariableMarks, compose_key, is_hidden,
 };
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, SettingChange, StackChange};
@@ -311,32 +310,6 @@ fn service(state: &State, spec: &ServiceSpec) -> Settings {
     }
     settings.retain(|key, value| defaults.get(key) != Some(value));
     settings
-}
-
-/// Compose keys of the model's fields, by the beginning of their path.
-const KEYS: &[(&str, &str)] = &[
-    ("template.container.env", "environment"),
-    ("template.container.mounts", "volumes"),
-    ("template.container.resources", "deploy.resources"),
-    ("template.container.", ""),
-    ("template.restart", "deploy.restart_policy"),
-    ("template.placement", "deploy.placement"),
-    ("template.disconnect", "deploy.disconnect"),
-    ("template.", ""),
-    ("mode.replicated.replicas", "deploy.replicas"),
-    ("mode", "deploy.mode"),
-    ("schedule", "deploy.x-schedule"),
-    ("endpoint_mode", "deploy.endpoint_mode"),
-    ("labels", "deploy.labels"),
-    ("update", "deploy.update_config"),
-    ("rollback", "deploy.rollback_config"),
-];
-
-fn compose_key(path: &str) -> String {
-    let renamed = KEYS
-        .iter()
-        .find_map(|(field, key)| Some((key, path.strip_prefix(field)?)));
-    renamed.map_or_else(|| path.to_owned(), |(key, rest)| format!("{key}{rest}"))
 }
 
 fn flatten(path: &str, value: &Value, settings: &mut Settings) {

@@ -1,6 +1,5 @@
 //! Keeps the marks by which plans and lists hide values up to date. Pure.
 
-pub(super) use api::model::is_hidden;
 use api::model::{Service, ServiceSpec};
 use api::state::Op;
 

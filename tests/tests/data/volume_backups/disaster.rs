@@ -193,6 +193,8 @@ volumes:
     spare.prints(&restore, "This is a rehearsal")?;
     spare.prints_soon("c exec s_db cat /data/f", "real")?;
     spare.prints_soon("c exec s_sql tail -1 /data/rows", "999")?;
+    let call = format!("c exec s_db nc -w 10 {} 2377 </dev/null", real.0.address());
+    spare.fails(&call, "Network is unreachable")?;
     spare.prints("c repository ls --format json | jq -c '.[].users'", "[]")?;
     spare.ok(
         "c exec s_db sh -c 'echo rehearsed >/data/f'; c volume backup s_data; c leave --force",

@@ -11,7 +11,7 @@ services:
     image: busybox:1
     command: sh -c 'echo hello > /index.html; exec httpd -f -p 80 -h /'
     networks: {back: {ipv4_address: 10.77.0.77}}
-    ports: ['8077:80']
+    ports: [{target: 80, published: 8077, x-allow: [0.0.0.0/0]}]
     deploy: {placement: {constraints: [node.hostname==node2]}}
   client:
     image: busybox:1

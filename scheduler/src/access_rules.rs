@@ -1,9 +1,7 @@
 //! Keeps the access rules of a failed version when the cluster returns from it. A bad image must not bring a revoked password back.
 
-mod in_force;
 mod sites;
 
-pub use in_force::InForce;
 pub use sites::Sites;
 
 use api::model::{PortAccess, Route, ServiceSpec};

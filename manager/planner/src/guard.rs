@@ -143,8 +143,19 @@ fn records<'a>(before: &State, changes: impl Iterator<Item = &'a DataChange>) ->
 /// If the state refuses the transaction, or the cluster can't make it harmless yet.
 pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict, Refusal> {
     let reach = Reach::of(before, ops);
+    let mut next = reach.services.clone();
+    // A path of another stack may inherit its limits from a removed one.
+    for op in ops.iter() {
+        if let Op::RemoveStack(name) = op {
+            next.extend(
+                before
+                    .services_of_stack(name)
+                    .map(|service| (service.id, None)),
+            );
+        }
+    }
     let mut verdict = Verdict {
-        openings: scheduler::exposure::opened(before, &reach.services, at),
+        openings: scheduler::exposure::opened(before, &next, at),
         is_release: reach.is_release,
         has_bin: before
             .nodes()

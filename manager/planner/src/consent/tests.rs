@@ -153,6 +153,13 @@ fn a_path_that_loses_the_limits_of_its_site_needs_consent() {
     cluster.deploy(&web(PRIVATE_ROUTE));
     cluster.deploy(&path("allow: [192.0.2.0/24]"));
     assert_eq!(cluster.deploy(&path("")), NONE);
+
+    let (mut removal, _) = crate::stacks::removal(&cluster.state, "shop").unwrap();
+    let refusal = admit(&cluster.state, &mut removal, Caller::accepting(&[]), NOW).unwrap_err();
+    assert_eq!(
+        refusal.question.unwrap().ids(),
+        ["open:http://shop.test/api"]
+    );
     assert_eq!(
         cluster.deploy(&web("user: ann")),
         ["open:http://shop.test/api"]

@@ -36,7 +36,7 @@ pub struct Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let volumes = tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)).await;
     // Only a manager can name the effects, and this command also has to work without one.
-    if volumes.is_ok() {
+    if matches!(volumes, Ok(Ok(_))) {
         get_consent(client).await?;
     }
     let mut progress = Progress::start();

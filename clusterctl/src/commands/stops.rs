@@ -4,6 +4,7 @@ use super::rows::ServiceRow;
 use super::wait::{Goal, TimeoutArg, Wait};
 use super::{level, service, tasks};
 use crate::client::Client;
+use crate::consent;
 use crate::output::few;
 use crate::{follow, screen};
 use anyhow::{Result, bail};
@@ -109,9 +110,7 @@ pub async fn start(client: &Client, selection: Selection, timeout: TimeoutArg) -
         services: selection.services,
         stack: selection.stack,
     };
-    let names = client
-        .control()
-        .start_services(request)
+    let names = consent::ask(async || client.control().start_services(request.clone()).await)
         .await?
         .into_inner()
         .services;

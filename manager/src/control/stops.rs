@@ -3,6 +3,7 @@
 use super::{Change, Control};
 use api::model::ServiceStop;
 use api::proto::{SelectedServices, StartServicesRequest, StopServicesRequest};
+use api::state::State;
 use planner::refusal::{Refusal, denied};
 use planner::stops;
 use tonic::Status;
@@ -41,11 +42,21 @@ pub async fn start(
     control: &Control,
     request: StartServicesRequest,
 ) -> Result<SelectedServices, Status> {
+    let select = |state: &State| {
+        stops::select(
+            &control.visible(state),
+            request.stack.as_deref(),
+            &request.services,
+        )
+    };
+    // A service that this manager doesn't have yet is refused or started below.
+    let selected = control.read_own(select).unwrap_or_default();
+    let specs: Vec<_> = selected.iter().map(|service| &service.spec).collect();
     control
+        .with_other_writers(&specs)
+        .await
         .change(|state, now| {
-            let visible = control.visible(state);
-            let services = stops::select(&visible, request.stack.as_deref(), &request.services)?;
-            let (ops, answer) = stops::starting(state, &services, now);
+            let (ops, answer) = stops::starting(state, &select(state)?, now);
             Ok(Change { ops, answer })
         })
         .await

@@ -65,6 +65,9 @@ fn a_folder_that_a_container_writes_gets_no_second_writer() {
         ensure!(node.ok("c service ls -q")?.is_empty());
 
         node.ok("clusterctl stop old; c deploy s")?;
+        node.ok("c stack stop s; c start old")?;
+        node.fails("c stack start s", "--accept second-writer:/srv/data")?;
+        node.ok("c stop old; c stack start s")?;
         node.consents("c deploy again", "second-writer:/srv/data")
             .map(drop)
     });

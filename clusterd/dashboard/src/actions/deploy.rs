@@ -79,6 +79,7 @@ async fn plan_or_deploy(
     }
     let request = DeployStackRequest {
         dry_run: Some(spec.into()),
+        inputs: Some(api::proto::DeployInputs::default()),
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
@@ -98,6 +99,7 @@ async fn plan_or_deploy(
     }
     let request = DeployStackRequest {
         spec: Some(spec.into()),
+        inputs: Some(api::proto::DeployInputs::default()),
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };

@@ -8,7 +8,7 @@
 //! 1. **Baseline.** Before the update changes anything, the leader measures each service, port and page. A page is a route's
 //!    `health_path` or its own path, after its redirects. What was broken then can't fail the update: a page with a wrong answer, a
 //!    failing service that stays unchanged, and a worker that was already crashing, if others change too. A new route only has to
-//!    accept connections, unless its service is new too: then it must give no server error within the time of a start. A page that was too slow only must not answer 502 on a candidate. The baseline describes the version that
+//!    accept connections, unless its service is new too: then a server error counts, with 30 s in place of rule 2's 15 s. A page that was too slow only must not answer 502 on a candidate. The baseline describes the version that
 //!    a rollback would bring back. So while a version runs that has neither passed nor been rolled back, what that has broken still
 //!    counts, and a manual rollback must bring back the pages of its target.
 //! 2. **Starting.** From the start of its process, a changed service has `start_period` plus 60 s to listen, and to stop refusing

@@ -7,8 +7,8 @@ use super::{
     Baseline, Extent, Failure, Fault, Observations, ServiceObservation, database, reasons,
 };
 use api::model::{
-    AnswerKind, FailedRequests, FailureCause, Message, PageReport, START_TIME_MS, SiteAnswer,
-    SiteReport, Timestamp, WARM_UP_MS,
+    AnswerKind, FailedRequests, FailureCause, Message, PageReport, RELEASE_PATIENCE_MS,
+    START_TIME_MS, SiteAnswer, SiteReport, Timestamp, WARM_UP_MS,
 };
 
 /// Time for which a page that had passed may give wrong answers.
@@ -217,15 +217,20 @@ fn of_page(
         .unwrap_or(0);
 
     let is_error = is_error(baseline, observations, report, page);
-    // A first start may fill a database or wait for one. So it gets all the time of a start, and may still pass after its failure.
+    // A first start may fill a database or wait for one. So it gets more time, and may still pass after its failure.
     let is_first_start = is_of_new_service(observations, page)
         && page.answer.is_response()
         && !page.answer_in(&baseline.pages).works();
     let deadline = match (page.passed_at, page.erring_since) {
         (Some(_), _) => wrong_since.max(databases_until).plus_ms(LAPSE_MS),
-        (None, Some(erring_since)) if is_error && !is_first_start => {
+        (None, Some(erring_since)) if is_error => {
             let start = erring_since.max(databases_until);
-            start.plus_ms(start_period_ms).plus_ms(WARM_UP_MS)
+            let warm_up_ms = if is_first_start {
+                RELEASE_PATIENCE_MS
+            } else {
+                WARM_UP_MS
+            };
+            start.plus_ms(start_period_ms).plus_ms(warm_up_ms)
         }
         (None, _) => {
             let slots = servers::changed(observations).flat_map(|service| &service.slots);

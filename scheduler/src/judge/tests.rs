@@ -50,14 +50,14 @@ fn rule_1_nothing_excuses_a_server_error_of_a_new_service() {
     for status in [200, 302, 400, 401, 403, 404, 501, 503, NO_RESPONSE] {
         check(&first, &[(&starts(status), "passes at 0")]);
     }
-    let failure = "app fails at 60, names start_period";
-    let is_slow = [(0, Ready("app")), (0, Page(500)), (45, Page(200))];
+    let failure = "app fails at 30, names start_period";
+    let is_slow = [(0, Ready("app")), (0, Page(500)), (25, Page(200))];
     check(
         &first,
         &[
             (&starts(500), failure),
-            (&starts(502), failure),
-            (&is_slow, "passes at 45"),
+            (&starts(502), "app fails at 60, names start_period"),
+            (&is_slow, "passes at 25"),
         ],
     );
     // The second attempt finds the error of the first.

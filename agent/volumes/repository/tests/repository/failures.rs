@@ -170,14 +170,14 @@ fn damage_fails_checks_and_restores() -> Result<()> {
     let mut content = fs::read(data)?;
     content[50_000] ^= 1;
     fs::write(data, content)?;
-    for reads in [Reads::NextPart, Reads::All] {
-        assert_fails(fixture.run(Check { reads }), ErrorKind::Damaged, name);
-    }
     assert_fails(
         fixture.restore(&id, "/volumes/db"),
         ErrorKind::Damaged,
         name,
     );
+    for reads in [Reads::NextPart, Reads::All] {
+        assert_fails(fixture.run(Check { reads }), ErrorKind::Damaged, name);
+    }
     fs::remove_file(data)?;
     assert_fails(
         fixture.run(Check {

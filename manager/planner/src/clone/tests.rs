@@ -121,7 +121,7 @@ fn no_change_opens_a_copy_or_shares_its_parts() {
     let mut state = with_shop();
     clone(&mut state, "trial", &["proxy"]).unwrap();
     for (stack, keys, reason) in [
-        ("trial", "ports: ['81:80']", "publishes a port"),
+        ("trial", "ports: ['10.0.0.1:81:80']", "publishes a port"),
         ("trial", "networks: [default, real]", "to the outside"),
         (
             "trial",

@@ -705,7 +705,8 @@ fn an_opened_port_is_a_finding_until_it_is_limited_again_or_for_a_week() {
     let limited = exposed("shop_web", &["9000 10.0.0.0/24"]);
     cluster.deploy(&exposed("shop_web", &["9000"]));
     assert!(cluster.deploy(&limited).is_empty());
-    assert!(cluster.roll_back().concat().contains("loses its x-allow"));
+    let said = cluster.deploy(&exposed("shop_web", &["9000"]));
+    assert!(said.concat().contains("loses its x-allow"));
     let after = |hours: u64| {
         let found = data_changes::findings(&cluster.state, cluster.now.plus_ms(hours * 3_600_000));
         found.first().map(|finding| finding.severity)

@@ -327,6 +327,7 @@ fn a_read_only_principal_only_reads_by_any_way_in() {
             "MeasureDisks",
             "Issue",
             "CheckJoin",
+            "ProbeJoin",
         ];
         let allowed: Vec<_> = paths.filter_map(|path| path.rsplit('/').next()).collect();
         for name in &allowed {

@@ -48,7 +48,6 @@ async fn of_rollback(session: &Session, action: &Action) -> Result<Plan, Status>
         ..action.rollback_request()?
     };
     let (headers, mut planned, _) = session.write().rollback_stack(request).await?.into_parts();
-    planned.hide_unchecked_values();
     let summary = if planned.changes.is_empty() {
         planned.changes = names_only(&planned);
         format!("{}.", plan_text::counts(&planned.changes))

@@ -74,8 +74,7 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
         manager.fails("c volume forget s_data", forget)?;
         manager.ok(forget)?;
         manager.runs_on("s_db", "node1")?;
-        manager.write(&dump(1))?;
-        manager.ok("c deploy s --accept keep-less:s_data")?;
+        manager.deploy_with_consent(&dump(1), "keep-less:s_data")?;
         manager.prints_soon("c volume snapshots s_data", "node1")?;
 
         let dump = "c volume dump s_data >out";
@@ -105,8 +104,7 @@ fn a_lower_keep_frees_a_full_repository() {
         node.deploy(&keep(100))?;
         node.prints_soon("c status", "lower keep in x-backup")?;
         let before = node.ok("c volume snapshots -q | tail -1")?;
-        node.write(&keep(1))?;
-        node.ok("c deploy s --accept keep-less:s_data")?;
+        node.deploy_with_consent(&keep(1), "keep-less:s_data")?;
         node.prints_soon(
             &format!("c volume snapshots -q | tail -1 | grep -v {before}"),
             "",

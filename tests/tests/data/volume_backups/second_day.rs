@@ -85,8 +85,7 @@ fn vanished_files_cost_no_snapshot_and_no_task_starts_without_them() {
         node.deploy(&stack("0 3 29 2 *"))?;
         node.ok("c exec s_db sh -c 'echo rows >/db/data/rows'")?;
         node.prints("c doctor || true", "the cluster's state has no backup")?;
-        node.write(&stack("*/2 * * * * *"))?;
-        node.ok("c deploy s --accept keep-less:s_data")?;
+        node.deploy_with_consent(&stack("*/2 * * * * *"), "keep-less:s_data")?;
         node.prints_soon("c volume snapshots", "scheduled")?;
         node.ok(&format!("rm -r {DATA}/*"))?;
         node.prints_soon("c status", "lost more than half of its data")?;

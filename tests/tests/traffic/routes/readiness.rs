@@ -69,9 +69,9 @@ fn a_failed_release_takes_neither_a_route_nor_its_guard_from_the_old_version() {
 
         node.deploy(&two_programs("new", "81", "port: 81, allow: [192.0.2.1]"))?;
         node.write(&two_programs("new", "no-port", "port: 81"))?;
-        node.fails("c deploy s", "has failed")?;
+        node.fails("c deploy s --accept open:http://a.test", "has failed")?;
         node.prints(&format!("{STATUS} -w '%{{http_code}}'"), "403")?;
-        node.deploy(&two_programs("new", "82", "port: 82"))?;
+        node.deploy_with_consent(&two_programs("new", "82", "port: 82"), "open:http://a.test")?;
         node.prints_soon(STATUS, "404 Not Found")?;
 
         node.deploy(&two_programs("new", "82", "port: 82, allow: [192.0.2.1]"))?;
@@ -81,9 +81,9 @@ fn a_failed_release_takes_neither_a_route_nor_its_guard_from_the_old_version() {
         )?;
 
         let admin = "port: 82}, {url: 'http://a.test/admin', port: 82, allow: [192.0.2.1]";
-        node.deploy(&two_programs("new", "82", admin))?;
+        node.deploy_with_consent(&two_programs("new", "82", admin), "open:http://a.test")?;
         node.write(&two_programs("new", "no-port", "port: 82"))?;
-        node.fails("c deploy s", "has failed")?;
+        node.fails("c deploy s --accept open:http://a.test/admin", "has failed")?;
         node.prints(&format!("{STATUS}/admin/ -w '%{{http_code}}'"), "403")
     });
 }

@@ -237,6 +237,11 @@ fn run_all() -> Result<Outcomes> {
                 "init --advertise-addr",
                 "init --workers open --advertise-addr",
             )
+            // They also gave a second replica its own copy of a volume without consent.
+            .replace(
+                "scale shop_web=2",
+                "scale shop_web=2 --accept split-data:shop_data",
+            )
             .replace("@TOKEN", &token)
             .replace("@ADDRESS", &first.address().to_string())
             .replace("@IMAGE", &image.display().to_string());
@@ -320,7 +325,8 @@ fn each_release_in_the_changelog_has_all_recordings() {
     let mut listed: Vec<&str> = headings
         .filter_map(|line| line.strip_prefix("## ")?.split(' ').next())
         .collect();
-    // The version in progress is recorded at its release.
+    // The version in progress gets its number and its recordings at its release.
+    listed.pop_if(|last| *last == "Unreleased");
     listed.pop_if(|last| *last == env!("CARGO_PKG_VERSION") && !RELEASES.contains(last));
     assert_eq!(
         listed, RELEASES,

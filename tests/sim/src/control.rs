@@ -321,17 +321,21 @@ pub(crate) fn guarded(
     mut ops: Vec<Op>,
     at: api::model::Timestamp,
 ) -> Option<Vec<Op>> {
-    admit_with_consent(state, &mut ops, at).ok().map(|_| ops)
+    let accepted = crate::stacks::missing_restore_points(&ops);
+    admit_with_consent(state, &mut ops, accepted, at)
+        .ok()
+        .map(|_| ops)
 }
 
-/// Admits the change of an administrator who accepts each effect that the manager asks about.
+/// Admits the change of an administrator who accepts these effects, and each one that the manager asks about.
 pub(crate) fn admit_with_consent(
     state: &State,
     ops: &mut Vec<Op>,
+    mut accepted: Vec<String>,
     at: api::model::Timestamp,
 ) -> Result<Vec<api::model::Message>, planner::refusal::Refusal> {
     let planned = ops.clone();
-    let answer = admit(state, ops, Caller::ADMIN, at);
+    let answer = admit(state, ops, Caller::accepting(&accepted), at);
     let Some(question) = answer
         .as_ref()
         .err()
@@ -340,7 +344,8 @@ pub(crate) fn admit_with_consent(
         return answer;
     };
     *ops = planned;
-    admit(state, ops, Caller::accepting(&question.ids()), at)
+    accepted.extend(question.ids());
+    admit(state, ops, Caller::accepting(&accepted), at)
 }
 
 /// Returns the changes that a call asks for. None if the call is refused.

@@ -2,11 +2,11 @@
 
 use crate::random::Random;
 use api::model::{
-    ContainerSpec, Dependency, DependencyCondition, Disconnect, EndpointMode, FILE_MODE,
-    FailureAction, HealthCheck, Mount, MountOptions, MountSource, NetworkSpec, PayloadFile,
-    PayloadKind, PayloadSpec, Protocol, PublishedPort, RestartCondition, RestartPolicy,
-    ServiceMode, ServiceSpec, StackService, StackSpec, TaskTemplate, Timestamp, UpdateOrder,
-    UpdatePolicy,
+    ContainerSpec, Dependency, DependencyCondition, Disconnect, EffectKind, EndpointMode,
+    FILE_MODE, FailureAction, HealthCheck, Mount, MountOptions, MountSource, NetworkSpec,
+    PayloadFile, PayloadKind, PayloadSpec, Protocol, PublishedPort, RecordContent, Release,
+    RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, StackService, StackSpec,
+    TaskTemplate, Timestamp, UpdateOrder, UpdatePolicy,
 };
 use api::state::{Op, State};
 use planner::deploy::{Author, Rollback, plan, rollback};
@@ -53,8 +53,18 @@ pub fn volumes(template: &TaskTemplate, slot: u32) -> Vec<String> {
     template.container.mounts.iter().filter_map(name).collect()
 }
 
-/// Returns the next transaction of a release that prepares, if there is one. Each image can be fetched.
-/// No repository can be reached, so a release goes on without the restore point that a new image gets by default.
+/// Returns the consent to go on without the restore point of a transaction's release, because [`prepare`] saves none.
+pub fn missing_restore_points(ops: &[Op]) -> Vec<String> {
+    let releases = ops.iter().filter_map(|op| match op {
+        Op::PutRecord(record) => Release::of(&record.body),
+        _ => None,
+    });
+    releases
+        .map(|release| EffectKind::NoRestorePoint.id(&release.stack))
+        .collect()
+}
+
+/// Returns the next transaction of a release that prepares, if there is one. Each image can be fetched, and no repository can be reached.
 pub fn prepare(state: &State, random: &mut Random, at: Timestamp) -> Option<Vec<Op>> {
     let (release, step) = steps::due(state).next()?;
     let report = match step {

@@ -230,10 +230,11 @@ impl User {
             .is_some_and(|random| random.chance(50));
         let judged = planned.and_then(|(mut ops, notes)| {
             let (state, now) = (&self.cluster.state, self.cluster.now);
+            let accepted = crate::stacks::missing_restore_points(&ops);
             let remarks = if withholds {
-                admit(state, &mut ops, Caller::ADMIN, now)?
+                admit(state, &mut ops, Caller::accepting(&accepted), now)?
             } else {
-                admit_with_consent(state, &mut ops, now)?
+                admit_with_consent(state, &mut ops, accepted, now)?
             };
             Ok((ops, [remarks.wire_text(), notes].concat()))
         });

@@ -197,7 +197,7 @@ impl User {
             }
         };
         Ok(planned.and_then(|(mut ops, reply)| {
-            admit_with_consent(state, &mut ops, now).map(|_| (ops, reply))
+            admit_with_consent(state, &mut ops, Vec::new(), now).map(|_| (ops, reply))
         }))
     }
 

@@ -1,5 +1,6 @@
-//! Finds the running containers that can write to a folder or a volume, and that the cluster's state doesn't have: those of
-//! `docker run` and `docker compose up`, under dockerd or under this daemon.
+//! Finds the running containers that can write to a folder or a volume, under dockerd or under this daemon.
+//!
+//! The cluster's state has neither the containers of `docker run` and `docker compose up`, nor the symbolic links in a task's paths.
 
 use anyhow::Result;
 use api::model::{Labels, MountSource, is_folder};
@@ -57,17 +58,22 @@ fn own_mounts(engine: &engine::Engine) -> Vec<ContainerWriter> {
     let mut found = Vec::new();
     for container in engine.containers() {
         let record = container.record();
-        if record.is_task() || !record.state.status.is_active() {
+        if !record.state.status.is_active() {
             continue;
         }
         let spec = &record.config.spec;
+        let service = match record.service_name() {
+            Some(name) => name.to_owned(),
+            None => compose_service(&spec.labels),
+        };
         for mount in spec.mounts.iter().filter(|mount| !mount.read_only) {
             if let MountSource::Bind(source) | MountSource::Volume(source) = &mount.source {
                 found.push(ContainerWriter {
                     source: source.clone(),
                     container: record.name.clone(),
                     image: spec.image.clone(),
-                    service: compose_service(&spec.labels),
+                    service: service.clone(),
+                    is_task: record.is_task(),
                     is_of_docker: false,
                 });
             }
@@ -121,6 +127,7 @@ fn writable_mounts(list: &[u8]) -> Result<Vec<ContainerWriter>> {
                 image: container.image.clone(),
                 service: service.clone(),
                 is_of_docker: true,
+                is_task: false,
             });
         }
     }
@@ -188,6 +195,7 @@ mod tests {
             image: "postgres:17".into(),
             service: "shop_db".into(),
             is_of_docker: true,
+            is_task: false,
         };
         assert_eq!(with_sources(mounts, &[source]), [expected]);
     }

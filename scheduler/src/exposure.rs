@@ -254,12 +254,12 @@ pub fn opened(
             let image = &state.services()[id].spec.template.container.image;
             is_new && next[id].is_none() && *image == spec.template.container.image
         };
-        let mut to_target = old.iter().filter(|was| {
+        let to_target = old.iter().filter(|was| {
             was.target == now.target && (was.service == now.service || is_renamed(&was.service))
         });
-        let is_wider = |was: &Listener<'_>| now.widens(&was.limits).is_some();
-        let of_target = || to_target.clone().all(is_wider).then(|| to_target.next())?;
-        let was = at_address.filter(|was| is_wider(was)).or_else(of_target)?;
+        let was = at_address
+            .filter(|was| now.widens(&was.limits).is_some())
+            .or_else(|| bypassed(now, &to_target.collect::<Vec<_>>()))?;
         let loss = now.widens(&was.limits)?;
         Some(Widened {
             name,
@@ -272,6 +272,29 @@ pub fn opened(
     let effects: Vec<Widened<'_, '_>> = effects.collect();
     let ranges = effects.chunk_by(Widened::is_followed_by);
     ranges.map(opening).collect()
+}
+
+/// Returns a stricter one of the `earlier` listeners of a program, unless another one has already admitted the same clients to all
+/// that `now` serves. A public path such as a webhook admits them only to that path.
+fn bypassed<'l, 'a>(now: &Listener<'_>, earlier: &[&'l Listener<'a>]) -> Option<&'l Listener<'a>> {
+    let (stricter, open): (Vec<&Listener<'a>>, Vec<&Listener<'a>>) = earlier
+        .iter()
+        .copied()
+        .partition(|was| now.widens(&was.limits).is_some());
+    let has_served_all = |was: &&Listener<'_>| match (was.route, now.route) {
+        (None, _) => true,
+        (Some(open), Some(new)) => {
+            new.path == open.path || new.path.starts_with(&format!("{}/", open.path))
+        }
+        (Some(open), None) => {
+            let mut limited = stricter.iter().filter_map(|other| other.route);
+            open.path.is_empty() && limited.all(|route| route.host != open.host)
+        }
+    };
+    if open.iter().any(has_served_all) {
+        return None;
+    }
+    stricter.first().copied()
 }
 
 impl Widened<'_, '_> {

@@ -29,6 +29,8 @@ pub enum EffectKind {
     ReplaceProject,
     /// A deploy lacks the variables of `.env`.
     NoEnvFile,
+    /// A deploy lacks one of the Compose files of the last one.
+    NoComposeFile,
     /// A setting has an address that is only valid under Docker.
     DockerAddress,
     /// A service of another stack becomes exclusive.
@@ -54,6 +56,7 @@ impl EffectKind {
             Self::NoRepository => "no-repository",
             Self::ReplaceProject => "replace-project",
             Self::NoEnvFile => "no-env-file",
+            Self::NoComposeFile => "no-compose-file",
             Self::DockerAddress => "docker-address",
             Self::Exclusive => "exclusive",
         };
@@ -83,4 +86,6 @@ pub struct DeployInputs {
     pub env_files: Vec<String>,
     /// The stack is called after its folder, because neither the command nor the files name it.
     pub is_name_guessed: bool,
+    /// The files use a variable that the environment lacks, so its value comes from `env_files` or is its default.
+    pub has_unset_variables: bool,
 }

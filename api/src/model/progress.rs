@@ -104,7 +104,7 @@ impl FailureCause {
                 "push or load the image, and the release goes on by itself. Or correct its name and deploy again"
             }
             Self::Backup => {
-                "correct the cause and deploy again. To release without a backup, remove before_release from x-backup"
+                "correct the cause and deploy again. To release without that backup, add --accept no-restore-point:STACK"
             }
             _ => "correct the cause and deploy again",
         }

@@ -90,8 +90,8 @@ pub fn review(
     if !ops.is_empty() {
         found.effects.extend_from_slice(caller.observed);
     }
-    consent::origin::judge(state, ops, &mut found);
     check(state, ops, caller, now, &mut found)?;
+    consent::origin::judge(state, ops, &mut found);
     caller
         .consent
         .decide(state, found, |stack| caller.sees(stack))

@@ -114,7 +114,7 @@ impl Control {
         for (node, found) in nodes.iter().zip(join_all(calls).await) {
             let effects = found
                 .iter()
-                .filter_map(|writer| writers::of_container(specs, node, writer));
+                .filter_map(|writer| writers::of_container(&state, specs, node, writer));
             control.consent.observed.extend(effects);
         }
         control

@@ -87,7 +87,9 @@ pub fn waits_for(
             advice!("end the drain with {command}," => node_activate(hostname)).or(cure)
         }
         (_, true) => other_files_cure(state, name).unwrap_or_else(|| {
-            advice!("copy the folder to another node, then run {command}" => volume_forget(None, name))
+            let command =
+                Command::volume_forget(None, name).accepting([EffectKind::OtherCopy.id(name)]);
+            advice!("copy the folder to another node, then run {command}" => command)
         }),
         (_, false) => advice!("move it with {command}" => volume_move(None, name, "NODE")),
     };

@@ -137,7 +137,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Control/SyncVolume", Access::Operate, Change),
     ("Control/ExportVolume", Access::Inspect, Reveal),
     ("Control/ImportVolume", Access::Operate, Change),
-    ("Control/PlanDrain", Access::Inspect, Reveal),
+    ("Control/PlanDrain", Access::ReadOwn, Reveal),
     ("Control/CreateRepository", Access::Operate, Change),
     ("Control/UpdateRepository", Access::Operate, Change),
     ("Control/ListRepositories", Access::Read, Survey),

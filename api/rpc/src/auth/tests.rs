@@ -117,7 +117,8 @@ fn expected(path: &str) -> [bool; 5] {
         }
         (
             "Control",
-            "ClaimAddresses" | "GetMove" | "GetHistory" | "GetRouteStats" | "MeasureDisks",
+            "ClaimAddresses" | "PlanDrain" | "GetMove" | "GetHistory" | "GetRouteStats"
+            | "MeasureDisks",
         ) => [false, true, true, true, true],
         ("Control", method) if method.starts_with("List") => [false, true, true, true, true],
         ("Control", _) => [false, false, true, true, true],
@@ -166,6 +167,7 @@ fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
         "Control/ListVolumes",
         "Control/LocateImage",
         "Control/Logs",
+        "Control/PlanDrain",
         "Control/ReadFiles",
         "Data/SendStandby",
         "Data/SendVolume",

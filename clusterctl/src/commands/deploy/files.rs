@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 use api::message;
 use api::model::{DeployInputs, Message, StackSpec};
 use compose::{ComposeError, FILE_LIMIT, Input, Warning};
+use std::cell::Cell;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -74,8 +75,17 @@ impl FileArgs {
         checkout: Option<&Checkout>,
     ) -> Result<Stack> {
         let here = std::env::current_dir().context("can't get the current folder")?;
-        let env =
-            |name: &str| checkout.map_or_else(|| std::env::var(name).ok(), |it| it.variable(name));
+        let has_unset_variables = Cell::new(false);
+        let env = |name: &str| {
+            let value = match checkout {
+                Some(checkout) => checkout.variable(name),
+                None => std::env::var(name).ok(),
+            };
+            if value.is_none() && !name.starts_with("COMPOSE_") {
+                has_unset_variables.set(true);
+            }
+            value
+        };
         let dot_env = std::cell::OnceCell::<Vec<PathBuf>>::new();
         let read_any = |path: &Path, limit| {
             let inside = checkout.map(|it| it.confine(path)).transpose()?;
@@ -163,6 +173,7 @@ impl FileArgs {
                 compose_files: file_names(&paths),
                 env_files,
                 is_name_guessed,
+                has_unset_variables: has_unset_variables.get(),
             },
             name,
             own_name,

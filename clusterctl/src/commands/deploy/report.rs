@@ -255,9 +255,9 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         );
     } else if own.cause() == api::proto::FailureCause::Backup && own.commit.is_empty() {
         failure.cure = Cure {
-            command: consent::repeated_with(&[EffectKind::NoRestorePoint.id(&own.culprit)]),
+            command: consent::repeated_with(&[EffectKind::NoRestorePoint.id(stack)]),
             cost: Cost::Data,
-            ..Cure::by_hand("repair the backup, or to go on without a way back for that data")
+            ..Cure::by_hand("to go on without a way back for the data")
         };
     } else if own.is_undone() || !is_applied(own) {
         failure.cure = Cure::new("to see the state of the cluster", Command::status());

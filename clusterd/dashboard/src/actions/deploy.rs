@@ -77,9 +77,14 @@ async fn plan_or_deploy(
     if let Some(feature) = spec.newest_feature() {
         plan::require(session, feature).await?;
     }
+    // A pasted file gets no variables.
+    let inputs = api::proto::DeployInputs {
+        has_unset_variables: form.get("file").contains('$'),
+        ..api::proto::DeployInputs::default()
+    };
     let request = DeployStackRequest {
         dry_run: Some(spec.into()),
-        inputs: Some(api::proto::DeployInputs::default()),
+        inputs: Some(inputs.clone()),
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
@@ -99,7 +104,7 @@ async fn plan_or_deploy(
     }
     let request = DeployStackRequest {
         spec: Some(spec.into()),
-        inputs: Some(api::proto::DeployInputs::default()),
+        inputs: Some(inputs),
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };

@@ -115,7 +115,8 @@ fn notes(remarks: &[Message]) -> Markup {
     html! {
         @for remark in remarks {
             @let tone = if remark.is_warning() { Tone::Warn } else { Tone::Idle };
-            (parts::notice(tone, &remark.to_string()))
+            @let text = remark.to_string();
+            (parts::notice(tone, &text))
         }
     }
 }

@@ -46,6 +46,13 @@ pub(super) fn judge(state: &State, ops: &[Op], service: Changed<'_>, found: &mut
         .filter_map(|attachment| subnet_of(state, ops, attachment.network))
         .collect();
     for setting in settings(spec) {
+        // Such a list names all private ranges, and only chooses the way to a server.
+        if setting
+            .name
+            .is_some_and(|name| name.eq_ignore_ascii_case("no_proxy"))
+        {
+            continue;
+        }
         let problem = docker_address(setting.value, &subnets)
             .or_else(|| trusted_service(state, ops, spec, setting));
         let Some(problem) = problem else {

@@ -111,7 +111,10 @@ impl Consent<'_> {
             }
         }
         let accepted = review.accepted.iter();
-        let lines = accepted.map(|effect| message!("Accepted: {}", effect.text));
+        let lines = accepted.map(|effect| {
+            let label = if effect.is_stated { "" } else { "Accepted: " };
+            message!("{label}{}", effect.text)
+        });
         review.remarks.splice(..0, lines);
         Ok(review)
     }
@@ -200,17 +203,24 @@ impl Review {
             edit_releases(ops, |release| release.inputs = None);
             return;
         }
+        let accepted = self.accepted.iter().map(|effect| effect.id.clone());
+        let mut ids: BTreeSet<String> = accepted.collect();
         edit_releases(ops, |release| {
-            if release.is_open() && !release.is_applied() {
-                release.consent = self.consent_for(release);
+            if !release.is_open() || release.is_applied() {
+                return;
+            }
+            release.consent = self.consent_for(release);
+            let id = EffectKind::NoRestorePoint.id(&release.stack);
+            let is_accepted = self.consent.iter().any(|own| own.accepted.contains(&id));
+            if is_accepted && !release.data.is_empty() {
+                ids.insert(id);
             }
         });
-        let ids: BTreeSet<&String> = self.accepted.iter().map(|effect| &effect.id).collect();
         ops.extend(ids.into_iter().map(|id| {
             Op::NoteWork(Box::new(NodeWork {
                 kind: "effect".into(),
                 action: "accepted".into(),
-                name: id.clone(),
+                name: id,
                 node: String::new(),
             }))
         }));
@@ -219,16 +229,16 @@ impl Review {
     fn consent_for(&self, release: &Release) -> Option<ReleaseConsent> {
         let mut consent = self.consent.clone()?;
         if self.accepts_all {
-            let volumes = release.data.iter().map(|data| &data.volume);
-            let ids = volumes.map(|volume| EffectKind::NoRestorePoint.id(volume));
-            consent.accepted.extend(ids);
+            consent
+                .accepted
+                .push(EffectKind::NoRestorePoint.id(&release.stack));
         }
         Some(consent)
     }
 }
 
 /// Changes the releases that a transaction stores.
-fn edit_releases(ops: &mut [Op], edit: impl Fn(&mut Release)) {
+fn edit_releases(ops: &mut [Op], mut edit: impl FnMut(&mut Release)) {
     for op in ops {
         if let Op::PutRecord(record) = op
             && let Some(release) = Release::of(&record.body)

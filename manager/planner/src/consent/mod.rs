@@ -82,8 +82,8 @@ pub(crate) fn judge(
     if !nodes::removes_lost_node(state, ops) || !consent.is_asked() {
         guarded::judge(verdict, &changed, consent, found);
     }
+    ports::judge(state, &changed, consent, found);
     for service in changed {
-        ports::judge(state, service, consent, found);
         writers::judge(state, service, consent, found);
         addresses::judge(state, ops, service, found);
     }

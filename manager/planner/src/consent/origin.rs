@@ -5,6 +5,7 @@ use api::model::{DeployInputs, EffectKind, RecordContent, Release, ServiceSpec, 
 use api::state::{Op, State};
 use api::text::{few, inert};
 
+/// Adds the effects of a deploy's files. `found` has all other effects by now.
 pub(crate) fn judge(state: &State, ops: &[Op], found: &mut Found) {
     let stored = ops.iter().filter_map(|op| match op {
         Op::PutRecord(record) => Release::of(&record.body),
@@ -26,15 +27,34 @@ pub(crate) fn judge(state: &State, ops: &[Op], found: &mut Found) {
     if release.number <= last.number {
         return;
     }
+    let running = running_deploy(state, last);
     if inputs.is_name_guessed && !release.folder.is_empty() {
-        let effect = other_project(release, running_deploy(state, last));
-        found.effects.extend(effect);
+        found.effects.extend(other_project(release, running));
     }
-    if let Some(earlier) = &last.inputs {
+    // These read no files.
+    if release.restores.is_some() || release.is_automatic {
+        return;
+    }
+    let Some(earlier) = running.inputs.as_ref().or(last.inputs.as_ref()) else {
+        return;
+    };
+    let missing = missing_files(earlier, inputs);
+    found
+        .effects
+        .extend(no_env_file(&release.stack, earlier, inputs));
+    if missing.is_empty() {
+        return;
+    }
+    let lack = format!(
+        "last deploy also read {}, which this one lacks",
+        inert(&missing.join(" and "))
+    );
+    if found.effects.is_empty() {
         found
             .effects
-            .extend(no_env_file(&release.stack, earlier, inputs));
-        found.note = missing_files(earlier, inputs);
+            .extend(no_compose_file(release, running, &lack));
+    } else {
+        found.note = format!("The {lack}.");
     }
 }
 
@@ -94,26 +114,50 @@ fn is_replaced(old: &ServiceSpec, release: &Release) -> bool {
     })
 }
 
+/// Judges a deploy whose variables lack their file, or come from `.env` because `--env-file` was forgotten.
 fn no_env_file(stack: &str, earlier: &DeployInputs, inputs: &DeployInputs) -> Option<Effect> {
-    if earlier.env_files.is_empty() || !inputs.env_files.is_empty() {
+    let names_no_file = inputs.env_files.iter().all(|name| name == ".env");
+    let is_same = earlier
+        .env_files
+        .iter()
+        .all(|name| inputs.env_files.contains(name));
+    if is_same || !names_no_file || !inputs.has_unset_variables {
         return None;
     }
     let text = format!(
-        "the last deploy read variables from {}, and this one has no such file, so passwords and other values may return to their defaults",
+        "the last deploy read variables from {}, and this one doesn't, so passwords and other values may change",
         inert(&earlier.env_files.join(" and "))
     );
     Some(Effect::new(EffectKind::NoEnvFile, stack, Some(stack), text))
 }
 
-/// Returns a sentence about the Compose files that only the earlier deploy has read, or nothing.
-fn missing_files(earlier: &DeployInputs, inputs: &DeployInputs) -> String {
+/// Returns the Compose files that only the earlier deploy has read, if this one reads the others and no new one.
+fn missing_files(earlier: &DeployInputs, inputs: &DeployInputs) -> Vec<String> {
     let mut missing = earlier.compose_files.clone();
     missing.retain(|name| !inputs.compose_files.contains(name));
-    if missing.is_empty() || missing.len() == earlier.compose_files.len() {
-        return String::new();
+    let is_subset = inputs.compose_files.len() + missing.len() == earlier.compose_files.len();
+    if inputs.compose_files.is_empty() || !is_subset {
+        return Vec::new();
     }
-    format!(
-        "The last deploy also read {}, which this one lacks.",
-        inert(&missing.join(" and "))
-    )
+    missing
+}
+
+/// Judges a deploy that lacks a Compose file, and so removes services or changes their variables.
+fn no_compose_file(release: &Release, running: &Release, lack: &str) -> Option<Effect> {
+    let affected = running.services.iter().filter(|old| {
+        let new = release.service(&old.name);
+        new.is_none_or(|new| new.template.container.env != old.template.container.env)
+    });
+    let names = few(affected.map(|old| old.name.as_str()));
+    if names.is_empty() {
+        return None;
+    }
+    let stack = &release.stack;
+    let text = format!("the {lack}, so it removes {names} or changes their variables");
+    Some(Effect::new(
+        EffectKind::NoComposeFile,
+        stack,
+        Some(stack),
+        text,
+    ))
 }

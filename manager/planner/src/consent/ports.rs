@@ -5,6 +5,8 @@ use crate::lookup;
 use api::model::{EffectKind, IngressPort, Protocol, Route, ServiceSpec};
 use api::state::State;
 use api::warning;
+use scheduler::access_rules::Sites;
+use std::borrow::Cow;
 
 const DATABASES: [(u16, &str); 11] = [
     (1433, "SQL Server"),
@@ -22,7 +24,45 @@ const DATABASES: [(u16, &str); 11] = [
 const ALTERNATIVE: &str =
     "To avoid that, remove the port, publish it on 127.0.0.1, or give it `x-allow: [ADDRESS]`.";
 
-pub(super) fn judge(state: &State, service: Changed<'_>, consent: Consent<'_>, found: &mut Found) {
+/// The routes of the cluster before and after a change, from which paths inherit their limits.
+struct SiteChange<'a> {
+    old: Sites<'a>,
+    new: Sites<'a>,
+}
+
+pub(super) fn judge(
+    state: &State,
+    changed: &[Changed<'_>],
+    consent: Consent<'_>,
+    found: &mut Found,
+) {
+    if changed
+        .iter()
+        .all(|service| open_ports(service.new).next().is_none())
+    {
+        return;
+    }
+    let is_changed = |name: &str| changed.iter().any(|service| service.new.name == name);
+    let staying = state
+        .routes()
+        .filter(|(_, owner)| owner.is_none_or(|owner| !is_changed(&owner.spec.name)));
+    let wanted = changed.iter().flat_map(|service| &service.new.routes);
+    let sites = SiteChange {
+        old: state.routes().map(|(route, _)| route).collect(),
+        new: staying.map(|(route, _)| route).chain(wanted).collect(),
+    };
+    for service in changed {
+        judge_service(state, &sites, *service, consent, found);
+    }
+}
+
+fn judge_service(
+    state: &State,
+    sites: &SiteChange<'_>,
+    service: Changed<'_>,
+    consent: Consent<'_>,
+    found: &mut Found,
+) {
     let spec = service.new;
     for port in open_ports(spec) {
         let object = format!("{}/tcp", port.published);
@@ -30,7 +70,8 @@ pub(super) fn judge(state: &State, service: Changed<'_>, consent: Consent<'_>, f
         if found.effects.iter().any(|effect| effect.id == id) {
             continue;
         }
-        let Some(text) = bypass(state, spec, port).or_else(|| database(state, spec, port, found))
+        let Some(text) =
+            bypass(state, sites, spec, port).or_else(|| database(state, spec, port, found))
         else {
             continue;
         };
@@ -62,10 +103,16 @@ fn present_holders(state: &State, port: IngressPort) -> impl Iterator<Item = &Se
 }
 
 /// Returns a route with limits that leads to the same program as a port.
-fn limited_route(spec: &ServiceSpec, port: IngressPort) -> Option<&Route> {
+fn limited_route<'a>(
+    sites: &Sites<'_>,
+    spec: &'a ServiceSpec,
+    port: IngressPort,
+) -> Option<Cow<'a, Route>> {
     spec.routes
         .iter()
-        .find(|route| route.port == port.target && limit_of(route).is_some())
+        .filter(|route| route.port == port.target)
+        .map(|route| sites.in_force(route))
+        .find(|route| limit_of(route).is_some())
 }
 
 fn limit_of(route: &Route) -> Option<&'static str> {
@@ -81,16 +128,22 @@ fn limit_of(route: &Route) -> Option<&'static str> {
 }
 
 /// Describes a port that begins to bypass the limits of a route.
-fn bypass(state: &State, spec: &ServiceSpec, port: IngressPort) -> Option<String> {
-    let route = limited_route(spec, port)?;
-    if present_holders(state, port).any(|holder| limited_route(holder, port).is_some()) {
+fn bypass(
+    state: &State,
+    sites: &SiteChange<'_>,
+    spec: &ServiceSpec,
+    port: IngressPort,
+) -> Option<String> {
+    let route = limited_route(&sites.new, spec, port)?;
+    if present_holders(state, port).any(|holder| limited_route(&sites.old, holder, port).is_some())
+    {
         return None;
     }
     Some(format!(
         "port {}/tcp of service {} lets everyone bypass the {} of {}",
         port.published,
         spec.name,
-        limit_of(route)?,
+        limit_of(&route)?,
         route.url()
     ))
 }

@@ -23,6 +23,7 @@ impl Cluster {
 
     fn with_public_addresses(addresses: &[&str]) -> Self {
         let mut node = testing::node(1, "node1");
+        node.addr = [192, 168, 1, 10].into();
         node.description.level = LEVEL;
         node.description.public_addresses = addresses.iter().map(ToString::to_string).collect();
         let ops = vec![Op::CreateNode(Box::new(node)), Op::RaiseLevel(LEVEL)];
@@ -76,6 +77,7 @@ fn author(folder: &str, files: &[&str]) -> Author {
             compose_files,
             env_files,
             is_name_guessed: true,
+            has_unset_variables: true,
         }),
         ..Author::default()
     }
@@ -98,6 +100,33 @@ fn a_lost_override_file_is_named_with_the_port_that_it_opens() {
         question.note.contains("compose.override.yml"),
         "{question:?}"
     );
+}
+
+#[test]
+fn an_open_path_excuses_no_port_or_host_that_serves_the_whole_program() {
+    let limited = "allow: [192.0.2.0/24]";
+    let routes = |site: &str, path: &str| {
+        web(&format!(
+            "x-routes: [{{url: 'http://shop.test', port: 80, {site}}}, {{url: 'http://shop.test/part', port: 80, {path}}}]"
+        ))
+    };
+    for (old, new, id) in [
+        (
+            routes(limited, "public: true"),
+            "ports: ['18000:80']",
+            "open:18000/tcp",
+        ),
+        (routes("", limited), "ports: ['18000:80']", "open:18000/tcp"),
+        (
+            routes(limited, "public: true"),
+            "x-routes: ['http://new.test -> 80']",
+            "open:http://new.test",
+        ),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&old);
+        assert_eq!(cluster.deploy(&web(new)), [id]);
+    }
 }
 
 #[test]
@@ -224,6 +253,7 @@ fn an_address_that_only_docker_has_needs_consent() {
             false,
         ),
         ("environment: {ALLOWED: 0.0.0.0/0}", false),
+        ("environment: {NO_PROXY: 172.16.0.0/12}", false),
         ("environment: {DB: 172.17.0.10, LAN: 172.31.0.0/16}", false),
         (
             "environment: {TRUSTED_PROXIES: 172.16.0.0/12}, networks: [fixed]",
@@ -254,11 +284,46 @@ fn a_deploy_without_the_env_file_of_the_last_one_needs_consent() {
     assert_eq!(cluster.deploy_by(&web("user: b"), &with_other).ids(), NONE);
     // A release that reads no folder, such as an automatic update, passes the files on.
     cluster.deploy(&web("user: c"));
+    // So does a deploy whose shell has all variables.
+    let mut from_shell = author("/srv/shop", &["compose.yml"]);
+    from_shell.inputs.as_mut().unwrap().has_unset_variables = false;
+    assert_eq!(cluster.deploy_by(&web("user: x"), &from_shell).ids(), NONE);
     assert_eq!(
         cluster.deploy_by(&web("user: d"), &without).ids(),
         ["no-env-file:shop"]
     );
     assert_eq!(cluster.deploy_by(&web("user: e"), &without).ids(), NONE);
+}
+
+#[test]
+fn a_forgotten_env_file_or_override_file_needs_consent() {
+    for (first, keys, expected) in [
+        (
+            &["compose.yml", "production.env"][..],
+            "user: b",
+            &["no-env-file:shop"][..],
+        ),
+        (
+            &["compose.yml", "more.yml", ".env"],
+            "environment: [PASSWORD=dev]",
+            &["no-compose-file:shop"],
+        ),
+        (&["compose.yml", "more.yml", ".env"], "user: b", &[]),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.deploy_by(&web("user: a"), &author("/srv/shop", first));
+        let plain = author("/srv/shop", &["compose.yml", ".env"]);
+        assert_eq!(cluster.deploy_by(&web(keys), &plain).ids(), expected);
+    }
+}
+
+#[test]
+fn a_port_that_bypasses_an_inherited_limit_needs_consent() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&web(PRIVATE_ROUTE));
+    let keys = "ports: ['18000:80'], x-routes: ['http://shop.test/api -> 80']";
+    let api = testing::web_stack("api", keys, "");
+    assert_eq!(cluster.deploy(&api), ["open:18000/tcp"]);
 }
 
 #[test]
@@ -311,6 +376,24 @@ fn a_second_writer_needs_consent_unless_two_programs_share_their_media() {
 }
 
 #[test]
+fn a_second_copy_of_a_stack_on_the_same_named_volume_needs_consent() {
+    let file = |stack| {
+        let volumes = "volumes: {data: {name: shop-data}}";
+        testing::web_stack(
+            stack,
+            "volumes: ['data:/d', '/etc/localtime:/etc/localtime']",
+            volumes,
+        )
+    };
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("production"));
+    assert_eq!(
+        cluster.deploy(&file("staging")),
+        ["second-writer:shop-data"]
+    );
+}
+
+#[test]
 fn a_container_of_the_same_project_is_a_second_writer_whatever_its_image() {
     let file = writer("shop", "shop-app", "/srv/data:/data");
     let specs: Vec<_> = file.deployed_specs().collect();
@@ -326,7 +409,7 @@ fn a_container_of_the_same_project_is_a_second_writer_whatever_its_image() {
             service: service.into(),
             ..ContainerWriter::default()
         };
-        writers::of_container(&specs, &node, &container)
+        writers::of_container(&Cluster::new().state, &specs, &node, &container)
     };
     assert!(effect("sha256:0123", "shop_app").is_some());
     assert!(effect("docker.io/library/shop-app:2", "").is_some());

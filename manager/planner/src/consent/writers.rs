@@ -2,7 +2,7 @@
 
 use super::{Changed, Consent, Effect, Found};
 use crate::lookup;
-use crate::shared_names::writers::written;
+use crate::shared_names;
 use api::model::{EffectKind, Node, ServiceSpec, data_title, repository_of};
 use api::proto::ContainerWriter;
 use api::state::State;
@@ -36,6 +36,13 @@ const DATABASES: [&str; 22] = [
     "valkey",
 ];
 
+/// Files of the machine that Compose files often mount without `:ro`, although no container writes them.
+const CLOCK_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+
+fn written(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    shared_names::writers::written(spec).filter(|data| !CLOCK_FILES.contains(data))
+}
+
 /// Judges the data that a service's stack begins to write, although another stack does so already.
 pub(super) fn judge(state: &State, service: Changed<'_>, consent: Consent<'_>, found: &mut Found) {
     let spec = service.new;
@@ -55,21 +62,7 @@ pub(super) fn judge(state: &State, service: Changed<'_>, consent: Consent<'_>, f
             .iter()
             .find(|writer| conflict(spec, &writer.template.container.image));
         if let Some(writer) = conflicting {
-            let text = format!(
-                "service {} would write to {}, which service {} of another stack writes too",
-                spec.name,
-                data_title(data),
-                writer.name
-            );
-            let effect = Effect::new(
-                EffectKind::SecondWriter,
-                data,
-                writer.stack.as_deref(),
-                text,
-            );
-            found.effects.push(effect.with_alternative(
-                "Two programs can destroy such files. Remove the other stack first, or use another name or path.",
-            ));
+            found.effects.push(of_other_stack(spec, data, writer));
         } else if let Some(stack) = writers.iter().find_map(|writer| writer.stack.as_deref())
             && !matches!(consent, Consent::Withheld { .. })
         {
@@ -79,6 +72,18 @@ pub(super) fn judge(state: &State, service: Changed<'_>, consent: Consent<'_>, f
             ));
         }
     }
+}
+
+fn of_other_stack(spec: &ServiceSpec, data: &str, writer: &ServiceSpec) -> Effect {
+    let text = format!(
+        "service {} would write to {}, which service {} of another stack writes too",
+        spec.name,
+        data_title(data),
+        writer.name
+    );
+    Effect::new(EffectKind::SecondWriter, data, writer.stack.as_deref(), text).with_alternative(
+        "Two programs can destroy such files. Remove the other stack first, or use another name or path.",
+    )
 }
 
 /// Returns true if a service and a container with this image must not share their files. Other programs may share a folder of media.
@@ -120,6 +125,7 @@ pub fn to_examine(state: &State, specs: &[&ServiceSpec]) -> Vec<String> {
 /// Judges a container of a node that can write to the data of one of these services.
 #[must_use]
 pub fn of_container(
+    state: &State,
     specs: &[&ServiceSpec],
     node: &Node,
     writer: &ContainerWriter,
@@ -128,6 +134,13 @@ pub fn of_container(
         written(spec).any(|data| data == writer.source)
             && (spec.name == writer.service || conflict(spec, &writer.image))
     })?;
+    if writer.is_task {
+        // `judge` sees a task that spells the path in the same way.
+        let other = &state.service_by_name(&writer.service)?.spec;
+        let is_foreign = other.stack.is_some() && spec.stack.is_some() && other.stack != spec.stack;
+        let is_linked = written(other).all(|data| data != writer.source);
+        return (is_foreign && is_linked).then(|| of_other_stack(spec, &writer.source, other));
+    }
     let container = printable(&writer.container);
     let owner = if writer.is_of_docker {
         "Docker's container"

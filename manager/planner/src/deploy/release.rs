@@ -49,6 +49,22 @@ fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
     specs
 }
 
+/// Returns the files that the next deploy is compared with.
+fn next_inputs(author: &Author, newest: Option<&Release>) -> Option<DeployInputs> {
+    let earlier = newest.and_then(|release| release.inputs.as_ref());
+    let Some(mut inputs) = author.inputs.clone() else {
+        return earlier.cloned();
+    };
+    // The environment has supplied all variables this time, which doesn't make their file needless.
+    if let Some(earlier) = earlier
+        && inputs.env_files.is_empty()
+        && !inputs.has_unset_variables
+    {
+        inputs.env_files.clone_from(&earlier.env_files);
+    }
+    Some(inputs)
+}
+
 impl Plan {
     /// Adds a release if the plan changes the stack. `before` is the state without the plan, and `data` has the backups that a
     /// rollback restores.
@@ -85,7 +101,7 @@ impl Plan {
         if self.reply.restores.is_none() {
             super::auto_update::refuse_change(before, stack)?;
         }
-        let inputs = author.inputs.clone().or_else(|| newest?.inputs.clone());
+        let inputs = next_inputs(author, newest);
         if data.is_empty() && !self.is_release(before, newest) {
             if let Some(newest) = newest {
                 self.repeat(before, newest, notices, inputs);

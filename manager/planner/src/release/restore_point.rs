@@ -59,13 +59,13 @@ impl<'a> Point<'a> {
     }
 
     /// Returns true if the release goes on without this entry. A gate makes it depend on the repository. So do
-    /// `before_release: true` and a new ready-made image, unless the release's author has accepted the lack of the entry.
+    /// `before_release: true` and a new ready-made image, unless the release's author has accepted the lack of a restore point.
     pub(super) fn is_optional(self, state: &State, now: Timestamp) -> bool {
         if self.release.gate.is_some() {
             return false;
         }
         let consent = self.release.consent.as_ref();
-        let id = EffectKind::NoRestorePoint.id(&self.data.volume);
+        let id = EffectKind::NoRestorePoint.id(&self.release.stack);
         if consent.is_some_and(|consent| consent.accepted.contains(&id)) {
             return true;
         }

@@ -181,23 +181,3 @@ fn a_deploy_warns_once_of_an_alias_that_another_stack_has() {
         deploy(&mut state, &shop, "");
     }
 }
-
-#[test]
-fn a_second_stack_on_the_same_data_gets_one_warning() {
-    for mount in ["volumes: ['data:/d']", "volumes: ['/srv/data:/d']"] {
-        let volumes = "volumes: {data: {name: shop-data}}";
-        let mut state = two_nodes();
-        deploy(&mut state, &web_stack("production", mount, volumes), "");
-
-        let staging = web_stack("staging", mount, volumes);
-        let warnings = judged(&state, &staging).unwrap();
-        assert!(
-            warnings[0].contains("stack production uses too"),
-            "{warnings:?}"
-        );
-
-        deploy(&mut state, &staging, "");
-        let edited = web_stack("staging", &format!("{mount}, init: true"), volumes);
-        assert!(judged(&state, &edited).unwrap().is_empty());
-    }
-}

@@ -2,7 +2,7 @@
 
 use crate::control::{Change, Control};
 use api::message;
-use api::model::{CopyState, MoveStep};
+use api::model::{CopyState, EffectKind, MoveStep, NodeId};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::{Op, State};
 use planner::lookup::data_node;
@@ -110,6 +110,9 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus,
 
 pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<DrainPlan, Status> {
     let state = control.read(State::clone).await?;
+    if let Some(worker) = control.worker {
+        return before_leaving(control, &state, worker, &request);
+    }
     let node = lookup::node(&state, &request.node)?;
     let mut plan = rpc::blocking(|| drain::plan(&state, &node));
     let mut steps = Vec::new();
@@ -144,4 +147,27 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
         }
     }
     Ok(plan)
+}
+
+/// Answers a worker that is about to leave. It learns only of the repositories in its own folders.
+fn before_leaving(
+    control: &Control,
+    state: &State,
+    worker: NodeId,
+    request: &PlanDrainRequest,
+) -> Result<DrainPlan, Status> {
+    if !request.with_removal || request.node != worker.to_string() {
+        return Err(Status::permission_denied(
+            "this node is a worker: run the command on a manager",
+        ));
+    }
+    let review = control.review(state, vec![Op::RemoveNode(worker)])?;
+    let mut question = review.question().unwrap_or_default();
+    question
+        .effects
+        .retain(|effect| EffectKind::NoRepository.is_kind_of(&effect.id));
+    Ok(DrainPlan {
+        question: (!question.effects.is_empty()).then_some(question),
+        ..DrainPlan::default()
+    })
 }

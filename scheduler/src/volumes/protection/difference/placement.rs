@@ -5,7 +5,7 @@ use crate::volumes::backups::current_copies;
 use crate::volumes::{SlotRef, unnamed};
 use api::model::{
     ClusterVolume, DataChange, DataChangeKind as Kind, Node, NodeId, Service, TaskState,
-    data_title, is_folder,
+    data_title, is_folder, split_slot,
 };
 
 /// Judges further replicas of a service that get their own copies.
@@ -75,14 +75,22 @@ pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
 }
 
 /// Judges constraints, labels, moves and new mounts that lead a service away from the node with its data. A task waits for its own folders and
-/// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
+/// for all named volumes, but not for a volume without a name, or for a folder that only another service has used.
 pub(super) fn of_placement(
     [before, after]: [Side<'_, '_>; 2],
     (name, old): (&str, &Protection<'_>),
     (was, now): (&Service, &Use<'_>),
 ) -> Option<(Kind, String)> {
     let has_successor = is_folder(name) && was.id != now.service.id;
-    if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
+    let is_unbound = is_folder(name)
+        && !now.service.spec.template.placement.ignore_volumes
+        && before.observed.volumes.get(name).is_some_and(|folder| {
+            let mut homes = folder.homes();
+            homes.all(|(slot, _)| split_slot(slot).0 != was.spec.name)
+        });
+    if !(old.is_unnamed || has_successor || is_unbound)
+        || now.service.spec.mode.replicas().is_none()
+    {
         return None;
     }
     let suits = |service, node: &Node| crate::meets_constraints(node, service);
@@ -152,6 +160,9 @@ pub(super) fn of_placement(
             .nodes()
             .get(&node.id)
             .map_or(node, AsRef::as_ref);
+        if is_unbound && !has_successor {
+            return suits(was, node) && !suits(now.service, next);
+        }
         is_pulled_from(node)
             || (is_moved(after) && !is_moved(before))
             || !suits(now.service, next) && (has_successor || is_replaced || suits(was, node))

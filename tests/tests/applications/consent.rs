@@ -68,7 +68,23 @@ fn a_folder_that_a_container_writes_gets_no_second_writer() {
         node.ok("c stack stop s; c start old")?;
         node.fails("c stack start s", "--accept second-writer:/srv/data")?;
         node.ok("c stop old; c stack start s")?;
+        node.ok("ln -s /srv/data link; sed s,./data:,/srv/link:, compose.yml >link.yml")?;
+        node.fails(
+            "c deploy -c link.yml linked",
+            "--accept second-writer:/srv/link",
+        )?;
         node.consents("c deploy again", "second-writer:/srv/data")
             .map(drop)
+    });
+}
+
+#[test]
+fn a_worker_leaves_with_its_repository_only_with_consent() {
+    on_own_disks(1, |[manager, worker]| {
+        manager.ok("echo a-long-passphrase >pass; c repository create --node node2 --passphrase-file pass disk /srv/backups")?;
+        manager.ok("c cluster update --workers strict")?;
+        manager.fails("c node rm --force node2", "--accept no-repository:disk")?;
+        worker.fails("c node drain --plan node2", "worker")?;
+        worker.consents("c leave", "no-repository:disk").map(drop)
     });
 }

@@ -56,7 +56,7 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
         manager.prints(READ, "precious")?;
         manager.ok("c service rollback s_db; c volume move s_data node2")?;
 
-        manager.deploy("services: {db: *idle}")?;
+        manager.deploy_with_consent("services: {db: *idle}", "leave-data:s_data")?;
         worker.ok("docker volume prune -af")?;
         manager.ok("c volume prune -af; c service rollback s_db")?;
         manager.prints(READ, "precious")?;

@@ -101,14 +101,13 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         manager.prints_soon(STANDBYS, "[node3 held]")?;
         manager.ok("c service scale --detach s_db=1")?;
         manager.waits("s_db", "clusterctl volume promote s_data")?;
-        manager.prints(
-            "c volume promote s_data",
-            "continue on node node3, with the copy from",
-        )?;
+        let promote = "clusterctl volume promote --yes --node node3 s_data";
+        manager.fails("c volume promote s_data", promote)?;
+        manager.prints(promote, "continue on node node3, with the copy from")?;
         manager.ok("c exec s_db test -e /data/kept")?;
         manager.prints_soon(STANDBYS, "[node2 ready]")?;
 
-        manager.deploy(&stack("false"))?;
+        manager.deploy_with_consent(&stack("false"), "no-standby:s_data")?;
         manager.prints_soon(STANDBYS, "[]")?;
         second.prints_soon(&format!("echo [$(ls {VOLUMES}/.standby)]"), "[]")
     });

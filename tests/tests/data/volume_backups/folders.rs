@@ -42,7 +42,7 @@ fn a_schedule_fills_a_folder_and_a_restore_keeps_what_it_replaces() {
         manager.prints_soon(&format!("{last} | wc -c"), "65")?;
         let first = manager.ok(last)?;
         manager.prints_soon(&format!("test $({last}) != {first}"), "")?;
-        let said = manager.deploy(&stack(""))?;
+        let said = manager.deploy_with_consent(&stack(""), "no-backup:s_data")?;
         contains(&said, &["removed volume-policy s_data"])?;
         ensure!(
             tasks(manager, "s_db")? == task,

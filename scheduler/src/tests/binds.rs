@@ -1,5 +1,5 @@
 use super::cluster::TestCluster;
-use super::volumes::down;
+use super::volumes::{down, forget};
 use PathKind::*;
 use api::model::*;
 
@@ -37,7 +37,7 @@ fn deploy(replicas: u32, read_only: bool, kinds: [PathKind; 3]) -> (TestCluster,
 }
 
 #[test]
-fn a_task_leaves_its_folder_only_after_a_drain_and_only_for_a_node_with_content() {
+fn a_task_leaves_its_folder_only_when_a_user_gives_it_up_and_then_for_a_node_with_content() {
     let (mut cluster, service) = deploy(1, false, [Missing, Empty, Folder]);
     assert_eq!(cluster.nodes_of(service), [3]);
     report(&mut cluster, [Folder; 3]);
@@ -52,6 +52,12 @@ fn a_task_leaves_its_folder_only_after_a_drain_and_only_for_a_node_with_content(
             .contains("is drained and has the data of folder /srv/data")
     );
     report(&mut cluster, [Missing, Folder, Folder]);
+    let message = cluster.message(service, 1);
+    assert!(
+        message.contains("the files that node2 has there"),
+        "{message}"
+    );
+    forget(&mut cluster, PATH, 3);
     assert_eq!(cluster.nodes_of(service), [2]);
     // The folder that the task has left is out of date.
     cluster.set_availability(NodeId(3), Availability::Active);
@@ -77,12 +83,18 @@ fn replicas_write_a_folder_on_each_node_and_read_one_where_it_is() {
 }
 
 #[test]
-fn a_task_waits_for_the_folder_of_a_lost_node_until_that_is_drained() {
+fn a_task_waits_for_the_folder_of_a_lost_node_even_after_its_drain() {
     let (mut cluster, service) = deploy(1, false, [Missing, Missing, Folder]);
     report(&mut cluster, [Folder, Missing, Folder]);
     down(&mut cluster, 3);
     assert_eq!(cluster.nodes_of(service), [3]);
     cluster.set_availability(NodeId(3), Availability::Drain);
     cluster.settle();
+    assert!(
+        cluster
+            .message(service, 1)
+            .contains("--accept other-copy:/srv/data")
+    );
+    forget(&mut cluster, PATH, 3);
     assert_eq!(cluster.nodes_of(service), [1]);
 }

@@ -283,6 +283,12 @@ pub(super) fn settled<'s>(
     let candidates = choice.ranking.candidates().iter();
     let choices = candidates.map(|copy| copy.choice(command(request, copy), rpc::now()));
     let title = data_title(&request.name);
-    control.settle(&choice.ranking.to_message(&title), choices.collect())?;
+    let asked = choice.ranking.to_message(&title);
+    if choice.ranking.copies.len() > 1 {
+        control.settle(&asked, choices.collect())?;
+    } else if !asked.doubt.is_empty() {
+        // The only snapshot leaves no choice, and the restore sets the present data aside.
+        control.remarks().push(api::warning!("{}", asked.doubt));
+    }
     Ok(choice)
 }

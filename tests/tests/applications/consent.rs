@@ -42,10 +42,7 @@ fn a_deploy_without_its_override_and_env_files_changes_nothing_until_each_effect
 
         node.ok("echo y | script -qec 'clusterctl deploy s' /dev/null")?;
         node.prints_soon(GET, "localhost")?;
-        node.prints(
-            "c events --since 10m --until 0s -f type=effect",
-            "open:18000/tcp",
-        )?;
+        node.prints("c events --filter type=effect", "open:18000/tcp")?;
         ensure!(!node.ok("c status")?.contains("admits more clients"));
         node.prints("c deploy s", "unchanged service s_app")
     });

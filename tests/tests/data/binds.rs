@@ -107,8 +107,9 @@ fn a_reader_runs_with_the_folder_around_it_and_a_folder_can_become_a_copy() {
             "seed",
         )?;
         manager.ok("echo edited >data/rows")?;
-        manager.deploy(
+        manager.deploy_with_consent(
             "services: {app: {<<: *idle, volumes: ['./data:/data:ro'], deploy: {replicas: 2}}}",
+            "leave-data:/srv/data",
         )?;
         manager.prints(
             "c exec s_app.1 cat /data/rows; c exec s_app.2 cat /data/rows",

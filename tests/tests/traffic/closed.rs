@@ -109,7 +109,7 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
         one.write(&file("x-alow: [192.0.2.1]"))?;
         one.fails("c deploy s", "did you mean x-allow?")?;
         contains(
-            &one.deploy_with_consent(&file("name: db"), "open:7000-7001/tcp")?,
+            &one.deploy_with_consent(&file("name: db"), "open:7001/tcp")?,
             &["port 7001/tcp loses its x-allow"],
         )?;
         urls.iter()

@@ -74,8 +74,10 @@ fn a_volume_and_a_folder_can_opt_out() {
         );
 
         // A user may forget the override file.
-        let forgotten = node.ok("cd notes; c deploy -c compose.yml")?;
-        contains(&forgotten, &["Warning", "notes_starts"])
+        node.fails(
+            "cd notes; c deploy -c compose.yml",
+            "--accept no-backup:notes_starts",
+        )
     });
 }
 

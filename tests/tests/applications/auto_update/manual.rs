@@ -52,7 +52,8 @@ fn only_a_new_image_gets_a_restore_point_by_default_and_needs_consent_without_it
         let failed = node.run("cd notes; c deploy --pull")?;
         ensure!(!failed.success(), "{failed:?}");
         node.prints(&visit(ROUTE, "/"), "1 200")?;
-        let command = failed.stdout.split('`').find(|part| part.contains(accept));
+        let mut quoted = failed.stdout.split('`');
+        let command = quoted.find(|part| part.starts_with("clusterctl ") && part.contains(accept));
         let command = command.with_context(|| format!("no {accept} in {failed:?}"))?;
         node.prints(
             &format!("cd notes; {command}"),

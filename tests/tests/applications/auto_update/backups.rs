@@ -2,7 +2,7 @@
 
 use super::notes::{self, BACKUPS, ROUTE, ROUTED, visit};
 use anyhow::ensure;
-use cluster_tests::shell::{contains, in_lab};
+use cluster_tests::shell::in_lab;
 
 #[test]
 fn all_data_of_an_unchanged_file_is_saved_and_restored() {

@@ -74,6 +74,25 @@ pub fn departure(volume: &ClusterVolume) -> Option<NodeId> {
     volume.moving().map(|moving| moving.from).or_else(restored)
 }
 
+/// Returns true if a service has its copy of a folder on `node`, and its successor goes back to a copy that it has used earlier on
+/// another node. That happens when a rename is undone.
+fn returns_elsewhere(
+    folder: &ClusterVolume,
+    former: &Service,
+    successor: &Service,
+    node: NodeId,
+) -> bool {
+    let homes_of = |service: &Service| -> Vec<NodeId> {
+        folder
+            .homes()
+            .filter(|(slot, _)| split_slot(slot).0 == service.spec.name)
+            .map(|(_, home)| home)
+            .collect()
+    };
+    let earlier = homes_of(successor);
+    homes_of(former).contains(&node) && !earlier.is_empty() && !earlier.contains(&node)
+}
+
 /// Judges constraints, labels, moves and new mounts that lead a service away from the node with its data. A task waits for its own folders and
 /// for all named volumes, but not for a volume without a name, or for a folder that only another service has used.
 pub(super) fn of_placement(
@@ -163,7 +182,9 @@ pub(super) fn of_placement(
         if is_unbound && !has_successor {
             return suits(was, node) && !suits(now.service, next);
         }
+        let folder = before.observed.volumes.get(name).filter(|_| has_successor);
         is_pulled_from(node)
+            || folder.is_some_and(|folder| returns_elsewhere(folder, was, now.service, node.id))
             || (is_moved(after) && !is_moved(before))
             || !suits(now.service, next) && (has_successor || is_replaced || suits(was, node))
     };

@@ -254,8 +254,11 @@ pub fn opened(
             let image = &state.services()[id].spec.template.container.image;
             is_new && next[id].is_none() && *image == spec.template.container.image
         };
+        // A listener that bypasses another one is named once, and not again for each removed route that it takes over.
         let to_target = old.iter().filter(|was| {
-            was.target == now.target && (was.service == now.service || is_renamed(&was.service))
+            now.name == *name
+                && was.target == now.target
+                && (was.service == now.service || is_renamed(&was.service))
         });
         let was = at_address
             .filter(|was| now.widens(&was.limits).is_some())

@@ -185,7 +185,8 @@ impl User {
                 // The managers know further obstacles, so they may have announced the end earlier.
                 let since = possible_since.get(&name).unwrap_or(&self.change_began);
                 let phrases = ["can no longer fail over", "gets no standby copy"];
-                if !self.told.consent().says(*since, &name, &phrases) {
+                let is_waiting = self.told.says(*since, &name, &[protection::STANDBY_WAITS]);
+                if !is_waiting && !self.told.consent().says(*since, &name, &phrases) {
                     return fault(
                         "no failover ends without consent",
                         format!("volume {name} has no node left"),

@@ -20,6 +20,13 @@ const NOTICES: &[&str] = &[
     "may start without",
 ];
 
+/// Phrases about anonymous volumes that count without consent. The last one comes from a restore on another node.
+const NOTICES_WITHOUT_CONSENT: &[&str] = &[
+    "are set aside",
+    "are deleted",
+    "starts without its other anonymous volumes",
+];
+
 /// Data that a slot has written.
 struct Held {
     service: String,
@@ -88,7 +95,7 @@ impl Expected {
                 (Some(name), _) => told.consent().says(held.since, name, NOTICES),
                 (None, _) => {
                     let place = (service.as_str(), path.as_str());
-                    told.says_unnamed(held.since, place, &["are set aside", "are deleted"])
+                    told.says_unnamed(held.since, place, NOTICES_WITHOUT_CONSENT)
                         || told.consent().says_unnamed(held.since, place, NOTICES)
                 }
             };

@@ -9,6 +9,9 @@ use crate::edits::{Checked, Counts, fault};
 use api::model::{Availability, NodeId, is_folder};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Phrase of the warning that a declared standby has no copy for now.
+pub const STANDBY_WAITS: &str = "gets no standby copy while";
+
 /// Backups or standbys.
 struct Kind {
     check: &'static str,
@@ -16,6 +19,8 @@ struct Kind {
     ends: &'static [&'static str],
     /// Phrase that announces the end for data that no service mounts.
     pauses: &'static str,
+    /// Phrases of warnings that a declared policy has no effect for now. They count without consent.
+    waits: &'static [&'static str],
     is_in: fn(&Policy) -> bool,
     /// Names of the counts for protection that has ended, and that has returned with its volume.
     counts: [&'static str; 2],
@@ -25,6 +30,7 @@ const BACKUP: Kind = Kind {
     check: "no backup ends without consent",
     ends: &["no more backups", "leaves out"],
     pauses: "without further backups",
+    waits: &[],
     is_in: |it| it.backup.is_some(),
     counts: [
         "check: the end of backups was named",
@@ -39,6 +45,7 @@ const STANDBY: Kind = Kind {
         "gets no standby copy",
     ],
     pauses: "without further",
+    waits: &[STANDBY_WAITS],
     is_in: |it| it.standby.is_some(),
     counts: [
         "check: the end of a standby was named",
@@ -131,7 +138,8 @@ impl Expected {
                         continue;
                     }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
-                    if !is_paused && !told.consent().says(since, name, kind.ends) {
+                    let is_waiting = told.says(since, name, kind.waits);
+                    if !is_paused && !is_waiting && !told.consent().says(since, name, kind.ends) {
                         return fault(kind.check, format!("volume {name} is written without it"));
                     }
                     counts.add(kind.counts[0]);

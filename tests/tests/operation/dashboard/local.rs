@@ -277,8 +277,12 @@ fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Resu
 fn a_restore_shows_its_plan_first(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
     browser.open("volume?name=s_data")?;
     browser.click("#snapshots", "Restore")?;
-    // The age of the snapshot changes.
-    let printed = manager.ok("c volume restore --plan s_data | sed 's/ (.*//; /^Nothing was/d'")?;
+    // The button names its snapshot, so the command does too. The age of the snapshot changes.
+    browser.shows("dialog .command", "--snapshot")?;
+    let snapshot = browser.eval("text('dialog .command').match(/--snapshot (.{8})/)[1]")?;
+    let printed = manager.ok(&format!(
+        "c volume restore --plan --from spare --snapshot {snapshot} s_data | sed 's/ (.*//; /^Nothing was/d'"
+    ))?;
     contains(
         &printed,
         &[

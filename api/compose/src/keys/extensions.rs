@@ -1,7 +1,7 @@
 //! Extensions (`x-…`) that no reader takes.
 //!
-//! Those of other tools are ignored. One that resembles a key of this product is refused: ignoring `x-backups` would leave a
-//! volume without a backup, and nobody would notice before a restore.
+//! The extensions of other tools are ignored. An extension that resembles a key of this product is refused: ignoring `x-backups`
+//! would leave a volume without a backup, and nobody would notice before a restore.
 
 use super::{DEPLOY, Keys, PLACEMENT, PORT, Place, ROUTE, SERVICE, TOP, VOLUME, nearest};
 use crate::field::{Field, Report};
